@@ -93,6 +93,13 @@ export const lockOverheadBytes = 64;
 export const lockWaitMs = 100;
 /** Orphaned transactions that a store resolves concurrently. */
 export const lockResolutionsMax = 16;
+/**
+ * Transactions that a primary shard has rolled back before their deadline, about 25 bytes each in its header
+ * row. Above this, a crashed client's locks stay until their deadline.
+ */
+export const rollbackRecordsMax = 256;
+/** Pairs of shard and session in which a connection has taken locks. Above this, it forgets them all. */
+export const connectionLockOwnersMax = 4_096;
 /** How often a store checks its shards that have locks for orphaned ones, in milliseconds. */
 export const lockSweepMs = 500;
 /** Locks with a future revision for which a store remembers when it first saw them. */

@@ -124,8 +124,8 @@ export class Store {
     const execute = (payload: Buffer): Promise<Buffer> => this.kv.forwarded(payload);
     const { replicas, multi, access } = this;
     const lockResolver = new LockResolver({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
-    this.lockSweeper = new LockSweeper(runtime, replicas, lockResolver);
-    const lockConflict = lockResolver.conflict.bind(lockResolver);
+    this.lockSweeper = new LockSweeper(parts, replicas, lockResolver);
+    const locks = { lockConflict: lockResolver.conflict.bind(lockResolver), lockSweeper: this.lockSweeper };
     const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
     const audit = new RangeDeleteAudit({ runtime, logger, access, recorded: () => this.session.rangeDeleted() });
     this.activity = new ActivityReports({
@@ -134,7 +134,7 @@ export class Store {
       roundTrips,
       changeLogs: () => this.logRetention.listLogs(),
     });
-    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, lockConflict, forward, fatal });
+    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, ...locks, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.catalog = new StoredCatalog(parts.engine);

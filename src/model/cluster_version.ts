@@ -8,7 +8,7 @@
  *   2  expiry time is separate from revisions; log entries carry their cluster version
  *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
  *   4  storage quotas and request rate limits of keyspaces
- *   5  a merge keeps the session watermarks of both shards
+ *   5  a merge keeps the session watermarks of both shards; early rollback of transactions
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -60,6 +60,9 @@ export const freshSizesVersion = 4;
 
 /** The first version in which a merged shard keeps the session watermarks of both former shards. */
 export const mergedSessionsVersion = 5;
+
+/** The first version in which a primary shard can roll a transaction back before its commit deadline. */
+export const earlyRollbackVersion = 5;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -21,6 +21,7 @@ import {
 } from '../../src/compat/connections.js';
 import { invalidArgument } from '../../src/model/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
+import { ConnectionLocks } from '../transactions/connection_locks.js';
 import { Load } from './store_admission.js';
 import type { Caller, OpenWatch } from './kv_call.js';
 import { type DeadlineEntry, notInWheel } from './deadline_wheel.js';
@@ -61,7 +62,10 @@ interface QueuedResult extends WireResult {
 const noTail: readonly Buffer[] = [];
 
 /** The service that executes the operations. */
-export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 'trackResponseBytes' | 'deadlines'>;
+export type BatchTarget = Pick<
+  KvService,
+  'checkTarget' | 'execute' | 'flush' | 'trackResponseBytes' | 'deadlines' | 'abandonLocks'
+>;
 
 /**
  * One client's batch stream. Results that complete together are sent in one frame, or in several if
@@ -76,6 +80,7 @@ export class BatchStream implements Caller {
   readonly #stream: ClientLink;
   readonly identity: Identity;
   readonly load = new Load();
+  readonly locks: ConnectionLocks;
   tokenHash: Buffer | null;
   admitted: NonNullable<Requester['admitted']> | null = null;
   /** Becomes null when the stream is closing. */
@@ -104,6 +109,7 @@ export class BatchStream implements Caller {
   constructor(service: BatchTarget, stream: ClientLink) {
     this.#service = service;
     this.#stream = stream;
+    this.locks = new ConnectionLocks(service.abandonLocks);
     this.identity = stream.identity;
     this.tokenHash = stream.tokenHash ?? null;
   }
@@ -171,6 +177,8 @@ export class BatchStream implements Caller {
     this.#results = [];
     this.#resultBytes = 0;
     this.#releaseSent();
+    // A client that has ended its stream in an orderly way may continue its transactions in another one.
+    if (!this.#ending) this.locks.connectionBroke();
   }
 
   respond(op: Pick<WireOp, 'id'> & Partial<WireOp>, kind: ResultKind, body: Buffer, tail = noTail): void {

@@ -8,6 +8,7 @@ import { RequestTimer } from '../activity/request_timer.js';
 import { lockWaitMs, opTimeoutDefaultMs, opTimeoutMaxMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
+import type { ConnectionLocks } from '../transactions/connection_locks.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
 import type { EncodedRange } from '../../src/net/gen/skerry/v1/kv.js';
@@ -27,6 +28,8 @@ export interface Caller extends Requester {
   readonly load: Load | null;
   /** Its watches by operation id. Absent if it cannot have watches, and null once its stream is closing. */
   readonly watches?: Map<number, OpenWatch> | null;
+  /** The locks that it has taken. Absent if it has no connection of its own. */
+  readonly locks?: Pick<ConnectionLocks, 'add'>;
   /** Receives the result of an operation. A watch has many results. `tail` is the rest of a large body. */
   respond(op: Pick<WireOp, 'id'>, kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void;
 }

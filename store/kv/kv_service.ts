@@ -27,6 +27,8 @@ import { LoadMeter } from '../load_meter.js';
 import { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { StoreParts } from '../store_parts.js';
+import type { AbandonLocks } from '../transactions/connection_locks.js';
+import type { LockSweeper } from '../transactions/lock_sweeper.js';
 import { Reservations } from '../transactions/reservations.js';
 import { Watches } from '../watches/watches.js';
 import { DeadlineWheel } from './deadline_wheel.js';
@@ -48,6 +50,7 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
   readonly meter: RequestMeter;
   readonly audit: RangeDeleteAudit;
   readonly lockConflict: LockListener;
+  readonly lockSweeper: Pick<LockSweeper, 'abandon'>;
   readonly forward: Forward;
   readonly fatal: (error: unknown) => void;
 }
@@ -71,6 +74,7 @@ export class KvService {
   readonly readSnapshots: ReadSnapshots;
   readonly reservations: Reservations;
   readonly lockConflict: LockListener;
+  readonly abandonLocks: AbandonLocks;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
   /** When true, new operations are rejected and those in flight continue. */
@@ -88,6 +92,7 @@ export class KvService {
     this.#replicas = replicas;
     this.#access = access;
     this.lockConflict = options.lockConflict;
+    this.abandonLocks = (shardId, sessionId) => options.lockSweeper.abandon(shardId, sessionId);
     this.meter = options.meter;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.limiters = new KeyspaceLimiters(runtime);

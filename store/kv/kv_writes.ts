@@ -18,6 +18,7 @@ import type { Replicas } from '../replicas/replicas.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { writeWeight } from '../shard/write_effects.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
+import { findLockOwner } from '../transactions/keyed_step.js';
 import type { Reservations } from '../transactions/reservations.js';
 import type { KvCall, KvCallContext } from './kv_call.js';
 import type { ReadBatcher } from './read_batcher.js';
@@ -81,6 +82,8 @@ export class KvWrites {
     const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
     if (following.length === 0) {
       call.group.propose(command, (outcome, timing) => {
+        const owner = findLockOwner(write.step);
+        if (owner !== undefined) call.caller.locks?.add(call.op.shardId, owner.sessionId);
         if (this.#proposalEnded(call, beganMs, outcome, timing))
           this.#finishWrite(call, write, following, outcome.result);
       });

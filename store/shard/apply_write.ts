@@ -50,7 +50,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
   if (step !== null || !locks.isEmpty) {
-    const blocker = findWriteBlocker(write, ranges, clock, locks, ctx);
+    const blocker = findWriteBlocker(write, ranges, shard.state, ctx);
     if (blocker !== null) return blocker;
   }
   const rejection = checkConditions(write, clock.timeUs, ctx);
@@ -128,6 +128,7 @@ function stepTarget(shard: WriteTarget, ctx: ApplyContext): StepTarget {
     shardKeys: shard.shardKeys,
     locks: shard.state.locks,
     rowsAt: (revision) => new RevisionWriter(shard.changes, revision, ctx),
+    rollbacks: shard.state.rollbacks,
     writeLocks: (key, value) => {
       shard.changes.apply({ kind: 'internal', key: lockKey(key), value }, ctx.batch);
       shard.locksChanged();

@@ -70,7 +70,11 @@ export function tombstoneReplica(batch: EngineBatch, shard: Shard, replicaId: nu
 
 export function encodeSessionRecord(record: SessionRecord): Buffer {
   const { ackedBelow, applied, lastIndex, refused, droppedBefore, revisions, clock, mayExpire, droppedUpTo } = record;
-  if (record.reports.length > 0 || record.history !== undefined || record.keyWatermarks.length > 0)
+  if (
+    record.reports.length > 0 ||
+    record.history !== undefined ||
+    record.keyWatermarks.length + record.rollbacks.length > 0
+  )
     return Buffer.from(SessionRecord.encode(record).finish());
   const writer = new Writer(
     numberFieldSize(ackedBelow) +

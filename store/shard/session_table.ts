@@ -59,7 +59,10 @@ type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'expiredUpTo'>;
 
 /** A session's row without the fields that only other rows use, to save memory across many sessions. */
-interface Session extends Omit<SessionRecord, keyof ClockRecord | keyof ForgottenIds | 'mayExpire' | 'history'> {
+interface Session extends Omit<
+  SessionRecord,
+  keyof ClockRecord | keyof ForgottenIds | 'mayExpire' | 'history' | 'rollbacks'
+> {
   reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
 }
 
@@ -320,6 +323,7 @@ function toRecord(session: Session): SessionRecord {
     mayExpire,
     droppedUpTo,
     history: undefined,
+    rollbacks: emptyRecord.rollbacks,
     keyWatermarks: session.keyWatermarks,
   };
 }

@@ -4,13 +4,14 @@ import type { ShardHistory } from '../../src/net/gen/skerry/v1/history.js';
 import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
+import { RollbackRecords } from '../transactions/rollback_records.js';
 import type { MergeBoundary } from './key_watermarks.js';
 import { initialPosition } from './replica_records.js';
 import { mergeSessions } from './session_merge.js';
 import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
 import { mergeClocks, ShardClock } from './shard_clock.js';
 
-/** Row id of the clock, `mayExpire` and the ids of forgotten sessions. No client session has id 0. */
+/** Row id of the clock, `mayExpire`, rollback records and forgotten session ids. No session has id 0. */
 export const headerRowId = 0;
 /** Row id of the history, which changes rarely. It is above every session id that a client can send. */
 export const historyRowId = 2 ** 63;
@@ -26,6 +27,7 @@ export const historyRowId = 2 ** 63;
  */
 export class ShardState {
   readonly locks: LockTable;
+  readonly rollbacks: RollbackRecords;
   #clock: ShardClock;
   #sessions: SessionTable;
   #history: ShardHistory | null;
@@ -40,6 +42,7 @@ export class ShardState {
     const sessions = new Map(rows);
     const header = sessions.get(headerRowId) ?? emptyRecord;
     this.locks = locks;
+    this.rollbacks = new RollbackRecords(header.rollbacks);
     this.#clock = new ShardClock(header);
     this.#storedRevision = header.clock;
     this.#mayExpire = header.mayExpire;
@@ -139,6 +142,7 @@ export class ShardState {
     this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
+    this.rollbacks.take(source.rollbacks, this.#clock.revision);
     const changes = new Map<number, SessionRecord | null>(earlierRows.map(([rowId]) => [rowId, null]));
     for (const [rowId, record] of this.rows()) changes.set(rowId, record);
     // A merge writes the header even if it is empty, and checksums compare the rows of all releases.
@@ -152,7 +156,17 @@ export class ShardState {
   #header(): SessionRecord {
     const { clock, timeMs, timeEpoch } = this.#clock.toRecord();
     const { droppedUpTo, expiredUpTo } = this.#sessions.forgottenIds();
-    return { ...emptyRecord, droppedUpTo, expiredUpTo, clock, timeMs, timeEpoch, mayExpire: this.#mayExpire };
+    const rollbacks = [...this.rollbacks.list(clock)];
+    return {
+      ...emptyRecord,
+      droppedUpTo,
+      expiredUpTo,
+      clock,
+      timeMs,
+      timeEpoch,
+      mayExpire: this.#mayExpire,
+      rollbacks,
+    };
   }
 
   #historyRow(): SessionRecord | null {

@@ -1,4 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
+import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type {
   AskStep,
@@ -24,6 +25,7 @@ import { applyToRow, computeExpiry, liveRow, type RowWriter } from '../shard/wri
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { KeyedStep } from './keyed_step.js';
 import { transactionLifetimeMs, type LockTable, prepareTimeUs } from './lock_table.js';
+import type { RollbackRecords } from './rollback_records.js';
 
 /**
  * Applies the steps of two-phase commit to a shard. Like the rest of the state machine, this code depends
@@ -34,6 +36,7 @@ import { transactionLifetimeMs, type LockTable, prepareTimeUs } from './lock_tab
 export interface StepTarget {
   readonly shardKeys: ShardKeys;
   readonly locks: LockTable;
+  readonly rollbacks: RollbackRecords;
   /** Returns a writer for rows with this revision. */
   rowsAt(revision: number): RowWriter;
   /** Writes the row of a key's locks; null deletes it. */
@@ -132,7 +135,7 @@ export function applyIdempotentStep(
   if (content.$case === 'ask') {
     return {
       kind: 'status',
-      status: transactionStatus(content.value, must(keys[0], 'the primary key'), now, target.locks),
+      status: transactionStatus(content.value, must(keys[0], 'the primary key'), now, ctx, target),
     };
   }
   ctx.after(() => target.locks.wakeWaiters());
@@ -146,9 +149,24 @@ export function applyIdempotentStep(
   return { kind: 'written', revision: now.revision, findings: [] };
 }
 
-function transactionStatus(step: AskStep, primaryKey: Buffer, now: ShardInstant, locks: LockTable): TransactionStatus {
+function transactionStatus(
+  step: AskStep,
+  primaryKey: Buffer,
+  now: ShardInstant,
+  { stamp }: ApplyContext,
+  { locks, rollbacks }: StepTarget,
+): TransactionStatus {
   const record = locks.findRecord(primaryKey, must(step.id, 'the step was checked when it was decoded'));
-  if (record === null) return { kind: isPastDeadline(step.revision, step, now.revision) ? 'expired' : 'pending' };
+  if (record === null) {
+    const { id, revision } = step;
+    const isOver = isPastDeadline(revision, step, now.revision) || rollbacks.has(id, now.revision);
+    if (step.rollBack !== true || stamp.clusterVersion < earlyRollbackVersion)
+      return { kind: isOver ? 'expired' : 'pending' };
+    const deadline = revision + transactionLifetimeMs(step) * 1000;
+    return isOver || rollbacks.add({ id, deadline }, now.revision)
+      ? { kind: 'rolledBack', clock: now.revision }
+      : { kind: 'pending' };
+  }
   assert(record.revision < now.revision, 'the clock follows a commit record through splits and merges');
   return { kind: 'committed', revision: record.revision, keys: record.keys.map(asBuffer) };
 }

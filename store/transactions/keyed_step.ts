@@ -1,6 +1,6 @@
 import { keyBytesMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/storage/keys.js';
-import { type EncodedRange, TransactionStep } from '../../src/net/gen/skerry/v1/kv.js';
+import { type EncodedRange, type TransactionId, TransactionStep } from '../../src/net/gen/skerry/v1/kv.js';
 import { WireError } from '../../src/net/wire/kv_codec.js';
 import { decodeUnbounded } from '../../src/net/wire/generated_messages.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -89,6 +89,12 @@ export function isIdempotent({ content }: KeyedStep): boolean {
 /** Whether the step adds locks. */
 export function takesLocks(step: KeyedStep | null): boolean {
   return step?.content.$case === 'prepare' || step?.content.$case === 'lockRanges';
+}
+
+/** Returns the transaction for which the step adds locks, if it adds any. */
+export function findLockOwner(step: KeyedStep | null): TransactionId | undefined {
+  const content = step?.content;
+  return content?.$case === 'prepare' || content?.$case === 'lockRanges' ? content.value.id : undefined;
 }
 
 /** Whether stores of cluster version 2 would misread the step. */

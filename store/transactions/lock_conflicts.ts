@@ -4,7 +4,7 @@ import type { RowRange } from '../../src/storage/keys.js';
 import type { TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import { largeLockTableLimits, lockOverheadBytes, lockTableLimits, rangeLockLimits } from '../limits.js';
-import type { ShardInstant } from '../shard/shard_clock.js';
+import type { ShardState } from '../shard/shard_state.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { liveRow } from '../shard/write_effects.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
@@ -19,13 +19,15 @@ import { findKeyBlocker, findRangeBlocker } from './visibility.js';
 export function findWriteBlocker(
   write: ShardWrite,
   ranges: readonly RowRange[],
-  { revision, timeUs }: ShardInstant,
-  locks: LockTable,
+  { clock: { revision, timeUs }, locks, rollbacks }: ShardState,
   ctx: ApplyContext,
 ): WriteOutcome | null {
   const { step } = write;
   if (step?.content.$case === 'commit' && isPastDeadline(step.content.value.earliest, step.content.value, revision)) {
     markReached('commit-after-deadline');
+    return { kind: 'late', clock: revision };
+  }
+  if (step?.content.$case === 'commit' && rollbacks.has(step.content.value.id, revision)) {
     return { kind: 'late', clock: revision };
   }
   if (locks.isEmpty) return null;

@@ -69,15 +69,19 @@ export class LockResolver {
   /**
    * Resolves locks of one transaction in one shard. A failure is logged, and the locks stay for the next
    * sweep. `unavailable` collects the shards that failed, so that a sweep waits for each of them only once.
+   * With `rollBack`, a transaction that has not committed is rolled back even before its deadline.
    */
   async resolve(
     machine: ShardStateMachine,
     locks: readonly LockConflict[],
     unavailable = new Set<number>(),
+    rollBack = false,
   ): Promise<void> {
     const { shard } = machine;
     try {
-      await this.#resolveTransaction(shard, locks, (key, step) => this.#executeStep(shard, key, step, unavailable));
+      await this.#resolveTransaction(shard, locks, rollBack, (key, step) =>
+        this.#executeStep(shard, key, step, unavailable),
+      );
     } catch (error) {
       this.#options.logger.debug({ shardId: shard.shardId, err: error }, 'cannot resolve an orphaned lock yet');
     }
@@ -104,6 +108,7 @@ export class LockResolver {
   async #resolveTransaction(
     { partitioning }: Shard,
     held: readonly LockConflict[],
+    rollBack: boolean,
     execute: (key: Buffer, step: StepContent) => Promise<WriteResult>,
   ): Promise<void> {
     const userKey = ({ key }: LockConflict): Buffer => decodeKey(partitioning, toEncodedKey(key));
@@ -117,7 +122,8 @@ export class LockResolver {
     const deadline = revision + transactionLifetimeMs(first.lock) * 1000;
     // For a transaction with an extended lifetime, only its status is checked until that lifetime has passed.
     const isOverdue = lifetimeMs === undefined || this.#isOlderThan(transactionName(id), revision, lifetimeMs);
-    const statusQuery = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
+    const demand = rollBack ? { rollBack, clock: 0 } : { clock: isOverdue ? deadline : 0 };
+    const statusQuery = { id, primaryKey, revision, lifetimeMs, ...demand };
     const status = statusFromResult(
       await execute(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
     );
@@ -126,8 +132,9 @@ export class LockResolver {
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
     // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard's
     // revision is raised above the commit deadline, so that the next write of the key gets a higher revision
-    // than that commit.
-    const clock = status.kind === 'committed' ? status.revision : deadline;
+    // than that commit. After an early rollback, the primary's revision is a closer bound.
+    const bound = status.kind === 'rolledBack' ? status.clock : deadline;
+    const clock = status.kind === 'committed' ? status.revision : bound;
     const resolve = async (settlements: Settlement[]): Promise<void> => {
       const key = encodeKey(partitioning, Buffer.from(must(settlements[0], 'a settlement').key));
       await execute(key, { $case: 'settle', value: { settlements } });

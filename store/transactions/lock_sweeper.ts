@@ -1,9 +1,11 @@
 import pLimit from 'p-limit';
 import { transactionMsMax } from '../../src/base/limits.js';
+import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { lockResolutionsMax, lockSweepMs } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { StoreParts } from '../store_parts.js';
 import { type LockResolver, transactionName } from './lock_resolver.js';
 import type { LockConflict } from './lock_table.js';
 
@@ -21,6 +23,8 @@ interface Checkpoint {
  * Followers track their shards too, so a new leader can continue without delay. For each shard it
  * periodically records the revision in a checkpoint. Once the checkpoint is older than the commit timeout,
  * all locks at or below its revision are orphaned. This decision does not depend on any wall clock.
+ *
+ * The locks of a client whose connection has broken are resolved immediately (connection_locks.ts).
  */
 export class LockSweeper {
   readonly #runtime: Runtime;
@@ -30,16 +34,20 @@ export class LockSweeper {
   readonly #tracked = new Map<number, Checkpoint | null>();
   /** Shards whose orphaned locks are being resolved. */
   readonly #resolving = new Set<number>();
+  readonly #clusterVersion: StoreParts['clusterVersion'];
+  /** The sessions whose locks wait to be resolved, for each shard in which that is in progress. */
+  readonly #abandoned = new Map<number, Set<number>>();
   readonly #limit = pLimit(lockResolutionsMax);
   #timer: TimerHandle | null = null;
   #stopped = false;
 
   constructor(
-    runtime: Runtime,
+    { runtime, clusterVersion }: Pick<StoreParts, 'runtime' | 'clusterVersion'>,
     replicas: Pick<Replicas, 'machine' | 'group'>,
     resolver: Pick<LockResolver, 'resolve'>,
   ) {
     this.#runtime = runtime;
+    this.#clusterVersion = clusterVersion;
     this.#replicas = replicas;
     this.#resolver = resolver;
   }
@@ -51,6 +59,30 @@ export class LockSweeper {
     if (this.#stopped || this.#tracked.has(shardId) || this.#replicas.machine(shardId)?.locks.isEmpty !== false) return;
     this.#tracked.set(shardId, null);
     this.#timer ??= this.#runtime.every(lockSweepMs, () => this.#sweep());
+  }
+
+  /**
+   * Resolves a session's locks in a shard now, and rolls back its transactions that have not committed. It is
+   * safe if the client is alive, because the primary then rejects the commit. If it fails, a sweep follows.
+   */
+  abandon(shardId: number, sessionId: number): void {
+    if (this.#stopped || this.#clusterVersion.current.active < earlyRollbackVersion) return;
+    const isInProgress = this.#abandoned.has(shardId);
+    const sessionIds = this.#abandoned.get(shardId) ?? new Set();
+    this.#abandoned.set(shardId, sessionIds.add(sessionId));
+    if (!isInProgress) void this.#resolveAbandoned(shardId, sessionIds);
+  }
+
+  async #resolveAbandoned(shardId: number, waiting: Set<number>): Promise<void> {
+    // Steps that were in flight when the connection broke may add locks, and thus their session, meanwhile.
+    while (waiting.size > 0) {
+      const sessionIds = new Set(waiting);
+      waiting.clear();
+      const machine = this.#replicas.machine(shardId);
+      if (machine?.phase !== 'normal') break;
+      await this.#resolveMatching(machine, ({ id }) => sessionIds.has(id?.sessionId ?? 0), new Set(), true);
+    }
+    this.#abandoned.delete(shardId);
   }
 
   get trackedShards(): number {
@@ -88,19 +120,28 @@ export class LockSweeper {
    * next checkpoint, so a later sweep retries it.
    */
   async #resolve(machine: ShardStateMachine, upToRevision: number, unavailable: Set<number>): Promise<void> {
+    this.#resolving.add(machine.shardId);
+    await this.#resolveMatching(machine, ({ revision }) => revision <= upToRevision, unavailable, false);
+    this.#resolving.delete(machine.shardId);
+  }
+
+  async #resolveMatching(
+    machine: ShardStateMachine,
+    matches: (lock: LockConflict['lock']) => boolean,
+    unavailable: Set<number>,
+    rollBack: boolean,
+  ): Promise<void> {
     const transactions = new Map<string, LockConflict[]>();
     for (const conflict of machine.locks.all()) {
-      const { id, revision } = conflict.lock;
-      if (id === undefined || revision > upToRevision) continue;
+      const { id } = conflict.lock;
+      if (id === undefined || !matches(conflict.lock)) continue;
       const name = transactionName(id);
       const locks = transactions.get(name);
       if (locks === undefined) transactions.set(name, [conflict]);
       else locks.push(conflict);
     }
-    this.#resolving.add(machine.shardId);
     await this.#limit.map(transactions.values(), async (locks) => {
-      if (!this.#stopped) await this.#resolver.resolve(machine, locks, unavailable);
+      if (!this.#stopped) await this.#resolver.resolve(machine, locks, unavailable, rollBack);
     });
-    this.#resolving.delete(machine.shardId);
   }
 }

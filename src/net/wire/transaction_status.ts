@@ -12,7 +12,12 @@ export type TransactionStatus =
   /** `keys` lists the keys that it writes in other commands, and is empty if the record has a span. */
   | { readonly kind: 'committed'; readonly revision: number; readonly keys: readonly Buffer[] }
   /** The transaction has no commit record, and its deadline has passed. Any remaining lock is rolled back. */
-  | { readonly kind: 'expired' };
+  | { readonly kind: 'expired' }
+  /**
+   * Like `expired`, in response to a request to roll back. `clock` is the primary's revision. It is above the
+   * revision of a commit that has left no record.
+   */
+  | { readonly kind: 'rolledBack'; readonly clock: number };
 
 /** The result of a commit step. */
 export type CommitStepResult =
@@ -25,12 +30,13 @@ export type CommitStepResult =
 const noResult: WriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] };
 
 export function statusToResult(status: TransactionStatus): WriteResult {
+  if (status.kind === 'rolledBack') return { ...noResult, revision: status.clock };
   if (status.kind !== 'committed') return { ...noResult, applied: status.kind === 'expired' };
   return { ...noResult, applied: true, revision: status.revision, lockedKeys: status.keys };
 }
 
 export function statusFromResult({ applied, revision, lockedKeys = [] }: WriteResult): TransactionStatus {
-  if (!applied) return { kind: 'pending' };
+  if (!applied) return revision === 0 ? { kind: 'pending' } : { kind: 'rolledBack', clock: revision };
   // The keys are copied, because they are views into the frame.
   return revision === 0
     ? { kind: 'expired' }

@@ -50,6 +50,7 @@ class Harness {
       flush: () => {
         this.flushes++;
       },
+      abandonLocks: () => undefined,
       trackResponseBytes: (load, bytes) => {
         load.responseBytes += bytes;
         this.held += bytes;

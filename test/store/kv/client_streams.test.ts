@@ -48,6 +48,7 @@ class Port {
         port.executed++;
         runtime.nextTurn(() => caller.respond(op, ResultKind.get, encodeValueResult(Buffer.alloc(port.answerBytes))));
       },
+      abandonLocks: () => undefined,
       trackResponseBytes: () => undefined,
       flush: () => undefined,
       deadlines: new DeadlineWheel(runtime),

@@ -35,6 +35,7 @@ async function exchange(
         checkTarget: (named) => (named === clusterId ? null : clusterMismatch(named, clusterId)),
         execute: (op, caller) => caller.respond(op, kind, body),
         flush: () => undefined,
+        abandonLocks: () => undefined,
         trackResponseBytes: () => undefined,
         deadlines: new DeadlineWheel(new VirtualRuntime(new VirtualClock(), 1)),
       },

@@ -36,6 +36,9 @@ t.test('the session encoder writes every field exactly as the generated code doe
     expiredUpTo: fc.array(number, { maxLength: 5 }),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
     history: fc.constant(undefined),
+    rollbacks: fc.array(fc.record({ id: fc.constant({ sessionId: 1, number: 2 }), deadline: number }, plain), {
+      maxLength: 1,
+    }),
     keyWatermarks: fc.array(fc.record({ startKey: counter, ackedBelow: number }, plain), { maxLength: 1 }),
   });
   fc.assert(

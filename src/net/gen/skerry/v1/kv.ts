@@ -415,6 +415,11 @@ export interface AskStep {
   clock: number;
   /** See PrepareStep. */
   lifetimeMs?: number | undefined;
+  /**
+   * From cluster version 5: a transaction without a commit record is rolled back, even before its deadline.
+   * The result then has `applied` = false and the shard's revision, which is above any earlier commit.
+   */
+  rollBack?: boolean | undefined;
 }
 
 /** EncodedRange is a range of encoded keys. */
@@ -692,6 +697,15 @@ export interface SessionRecord {
    * (cluster version 5).
    */
   keyWatermarks: KeyWatermark[];
+  /** Session 0: the transactions that were rolled back before their deadline (cluster version 5). */
+  rollbacks: RollbackRecord[];
+}
+
+/** RollbackRecord makes a primary shard reject the commit of a transaction. */
+export interface RollbackRecord {
+  id: TransactionId | undefined;
+  /** The revision after which the transaction cannot commit anyway, and the record is dropped. */
+  deadline: number;
 }
 
 /** KeyWatermark is a session's low watermark for the encoded keys from start_key up to the next KeyWatermark. */
@@ -3545,7 +3559,14 @@ export const Settlement: MessageFns<Settlement> = {
 };
 
 function createBaseAskStep(): AskStep {
-  return { id: undefined, primaryKey: new Uint8Array(0), revision: 0, clock: 0, lifetimeMs: undefined };
+  return {
+    id: undefined,
+    primaryKey: new Uint8Array(0),
+    revision: 0,
+    clock: 0,
+    lifetimeMs: undefined,
+    rollBack: undefined,
+  };
 }
 
 export const AskStep: MessageFns<AskStep> = {
@@ -3564,6 +3585,9 @@ export const AskStep: MessageFns<AskStep> = {
     }
     if (message.lifetimeMs !== undefined) {
       writer.uint32(40).uint32(message.lifetimeMs);
+    }
+    if (message.rollBack !== undefined) {
+      writer.uint32(48).bool(message.rollBack);
     }
     return writer;
   },
@@ -3621,6 +3645,14 @@ export const AskStep: MessageFns<AskStep> = {
             message.lifetimeMs = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.rollBack = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3643,6 +3675,7 @@ export const AskStep: MessageFns<AskStep> = {
     message.revision = object.revision ?? 0;
     message.clock = object.clock ?? 0;
     message.lifetimeMs = object.lifetimeMs ?? undefined;
+    message.rollBack = object.rollBack ?? undefined;
     return message;
   },
 };
@@ -5497,6 +5530,7 @@ function createBaseSessionRecord(): SessionRecord {
     timeEpoch: 0,
     history: undefined,
     keyWatermarks: [],
+    rollbacks: [],
   };
 }
 
@@ -5569,6 +5603,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     for (const v of message.keyWatermarks) {
       KeyWatermark.encode(v!, writer.uint32(130).fork()).join();
+    }
+    for (const v of message.rollbacks) {
+      RollbackRecord.encode(v!, writer.uint32(138).fork()).join();
     }
     return writer;
   },
@@ -5764,6 +5801,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.keyWatermarks.push(KeyWatermark.decode(reader, reader.uint32()));
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.rollbacks.push(RollbackRecord.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5798,6 +5843,74 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.history =
       object.history !== undefined && object.history !== null ? ShardHistory.fromPartial(object.history) : undefined;
     message.keyWatermarks = object.keyWatermarks?.map((e) => KeyWatermark.fromPartial(e)) || [];
+    message.rollbacks = object.rollbacks?.map((e) => RollbackRecord.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRollbackRecord(): RollbackRecord {
+  return { id: undefined, deadline: 0 };
+}
+
+export const RollbackRecord: MessageFns<RollbackRecord> = {
+  encode(message: RollbackRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== undefined) {
+      TransactionId.encode(message.id, writer.uint32(10).fork()).join();
+    }
+    if (message.deadline !== 0) {
+      writer.uint32(16).uint64(message.deadline);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RollbackRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRollbackRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = TransactionId.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.deadline = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RollbackRecord>): RollbackRecord {
+    return RollbackRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RollbackRecord>): RollbackRecord {
+    const message = createBaseRollbackRecord();
+    message.id = object.id !== undefined && object.id !== null ? TransactionId.fromPartial(object.id) : undefined;
+    message.deadline = object.deadline ?? 0;
     return message;
   },
 };

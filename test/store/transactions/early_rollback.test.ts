@@ -1,0 +1,97 @@
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { ShardState } from '../../../store/shard/shard_state.js';
+import { connectionLockOwnersMax, rollbackRecordsMax } from '../../../store/limits.js';
+import { ConnectionLocks } from '../../../store/transactions/connection_locks.js';
+import { RollbackRecords } from '../../../store/transactions/rollback_records.js';
+import { SimWorld } from '../../client/support/sim_world.js';
+
+const keys = ['a', 'h', 'z'];
+const request = { mutations: keys.map((key) => ({ type: 'set', key, value: 'new' }) as const) };
+
+function lockCount(world: SimWorld): number {
+  const machines = world.cluster.running().flatMap(({ store }) => [...store.replicas.machines()]);
+  return machines.filter(({ locks }) => locks.hasLocks).length;
+}
+
+for (const [size, extraKeys] of [
+  ['small', 0],
+  ['large', 5_000],
+] as const) {
+  await t.test(`a ${size} commit of a client that dies at any point is atomic and frees its keys early`, async (t) => {
+    const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+    const reader = await world.connect();
+    const outcomes = new Set<boolean>();
+    for (const delayMs of [0, 1, 2, 4, 8, 16, 200]) {
+      const client = await world.connect();
+      const value = `after ${delayMs} ms`;
+      const all = [...keys, ...Array.from({ length: extraKeys }, (_, at) => `n${at}`)];
+      const written = Promise.allSettled([
+        client.write({ mutations: all.map((key) => ({ type: 'set', key, value })) }),
+      ]);
+      while (lockCount(world) === 0) await world.clock.advance(0.1);
+      await world.clock.advance(delayMs);
+      client.close();
+      await written;
+      await world.clock.advance(1_000);
+      t.equal(lockCount(world), 0, 'the locks are resolved long before the deadline');
+      const applied = (await world.resolve(reader.batchGet(keys))).map((one) => String(one) === value);
+      t.equal(new Set(applied).size, 1, 'all keys or none');
+      outcomes.add(must(applied[0], 'a result'));
+    }
+    t.equal(outcomes.size, 2, 'some commits were rolled back, and some completed');
+    const { runtime } = must(world.cluster.stores[0], 'a store');
+    for (const key of keys) {
+      const revision = await world.resolve(reader.set(key, 'next'));
+      t.ok(revision / 1_000 < must(runtime, 'a runtime').wallMs() + 1_000, 'the revisions stay near the clock');
+    }
+    reader.close();
+  });
+}
+
+await t.test('the commit of a live client that loses a connection is rejected and retried', async (t) => {
+  const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+  const [primaryId = 0, , lastId = 0] = world.shardIds();
+  const client = await world.connect();
+  const written = client.write(request);
+  while (lockCount(world) === 0) await world.clock.advance(0.1);
+  const { store } = must(
+    world.cluster.running().find(({ store }) => store.replicas.machine(lastId)?.locks.hasLocks),
+    'a store',
+  );
+  const { id } = must(store.replicas.machine(lastId)?.locks.any(), 'a lock').lock;
+  store.kv.abandonLocks(lastId, must(id, 'an id').sessionId);
+  const result = await world.resolve(written);
+  const primary = must(store.replicas.machine(primaryId), 'the primary');
+  await world.clock.advance(500);
+  t.ok(primary.state.rollbacks.has(id, primary.revision), 'the first attempt was rolled back');
+  for (const key of keys) t.equal((await world.resolve(client.getEntry(key)))?.revision, result.ok && result.revision);
+  client.close();
+});
+
+await t.test('a rollback record survives a restart, a split and a merge until its deadline', async (t) => {
+  const id = { sessionId: 5, number: 1 };
+  const state = new ShardState();
+  state.clock.advancePast(10);
+  state.rollbacks.add({ id, deadline: 100 }, 11);
+  const { right } = new ShardState(state.rows()).split(1, Buffer.from('m'));
+  const merged = new ShardState();
+  merged.merge(3, right, 2, 20, null);
+  merged.merge(3, state, 1, 21, null);
+  t.equal(merged.rollbacks.list(11).length, 1);
+  t.strictSame([merged.rollbacks.has(id, 100), merged.rollbacks.has(id, 101)], [true, false]);
+});
+
+await t.test('rollback records and the locks of a connection are bounded', async (t) => {
+  const records = new RollbackRecords([]);
+  const add = (number: number, revision: number): boolean =>
+    records.add({ id: { sessionId: 5, number }, deadline: revision + 10 }, revision);
+  for (let number = 0; number < rollbackRecordsMax; number++) add(number, 1);
+  t.strictSame([add(rollbackRecordsMax, 11), add(rollbackRecordsMax, 12)], [false, true]);
+  const abandoned: number[] = [];
+  const locks = new ConnectionLocks((shardId) => abandoned.push(shardId));
+  for (let shardId = 0; shardId <= connectionLockOwnersMax; shardId++) locks.add(shardId, 5);
+  locks.connectionBroke();
+  locks.add(7, 5);
+  t.strictSame(abandoned, [connectionLockOwnersMax, 7]);
+});
