@@ -337,10 +337,11 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
   cancel(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#unwatch();
-    const line = this.#connection;
-    const call = this.#call;
-    if (line !== null && call !== null) line.toServer(() => call.cancel());
+    // The connection may break before the cancellation arrives, and must then still end the server's call.
+    this.#connection?.toServer(() => {
+      this.#unwatch();
+      this.#call?.cancel();
+    });
   }
 
   end(reason: string): void {
