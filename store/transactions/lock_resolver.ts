@@ -1,5 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
+import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import { decodeKey, encodeKey } from '../../src/model/encoded_key.js';
 import { placementCallTimeoutMs, transactionMsMax } from '../../src/base/limits.js';
 import {
@@ -31,7 +32,7 @@ import type { StepContent } from './keyed_step.js';
 
 interface LockResolverOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector'
+  'clusterId' | 'clusterVersion' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector'
 > {
   readonly replicas: Pick<Replicas, 'ranges' | 'machine' | 'group'>;
   /** Executes an operation on this store. */
@@ -106,11 +107,12 @@ export class LockResolver {
 
   /** Resolves locks of one transaction. `execute` runs a step in the shard of an encoded key. */
   async #resolveTransaction(
-    { partitioning }: Shard,
+    shard: Shard,
     held: readonly LockConflict[],
     rollBack: boolean,
     execute: (key: Buffer, step: StepContent) => Promise<WriteResult>,
   ): Promise<void> {
+    const { partitioning } = shard;
     const userKey = ({ key }: LockConflict): Buffer => decodeKey(partitioning, toEncodedKey(key));
     const record = held.find(isRecord);
     const first = record ?? must(held[0], 'a lock');
@@ -128,6 +130,11 @@ export class LockResolver {
       await execute(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
     );
     if (status.kind === 'pending') return;
+    // Another store may have rolled the transaction back early. Releasing read locks at its deadline would then
+    // move this shard's revisions ahead of the clock, so the primary is asked for a closer bound.
+    const mayBeEarly = !isOverdue && this.#options.clusterVersion.current.active >= earlyRollbackVersion;
+    if (status.kind === 'expired' && !rollBack && mayBeEarly)
+      return this.#resolveTransaction(shard, held, true, execute);
     if (status.kind !== 'committed') markReached('orphan-rolled-back');
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
     // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard's

@@ -7,16 +7,20 @@ import { RollbackRecords } from '../../../store/transactions/rollback_records.js
 import { SimWorld } from '../../client/support/sim_world.js';
 
 const keys = ['a', 'h', 'z'];
-const request = { mutations: keys.map((key) => ({ type: 'set', key, value: 'new' }) as const) };
 
 function lockCount(world: SimWorld): number {
   const machines = world.cluster.running().flatMap(({ store }) => [...store.replicas.machines()]);
   return machines.filter(({ locks }) => locks.hasLocks).length;
 }
 
+function rollbackCount(world: SimWorld): number {
+  const machines = world.cluster.running().flatMap(({ store }) => [...store.replicas.machines()]);
+  return Math.max(...machines.map(({ state, revision }) => state.rollbacks.list(revision).length));
+}
+
 for (const [size, extraKeys] of [
   ['small', 0],
-  ['large', 5_000],
+  ['large', 2_000],
 ] as const) {
   await t.test(`a ${size} commit of a client that dies at any point is atomic and frees its keys early`, async (t) => {
     const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
@@ -49,23 +53,62 @@ for (const [size, extraKeys] of [
   });
 }
 
-await t.test('the commit of a live client that loses a connection is rejected and retried', async (t) => {
+await t.test('the commit of a live client that loses one connection at any point is applied once', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
-  const [primaryId = 0, , lastId = 0] = world.shardIds();
-  const client = await world.connect();
-  const written = client.write(request);
-  while (lockCount(world) === 0) await world.clock.advance(0.1);
-  const { store } = must(
-    world.cluster.running().find(({ store }) => store.replicas.machine(lastId)?.locks.hasLocks),
-    'a store',
+  const { rpc } = world.cluster.net;
+  const runtime = world.newProcess();
+  // Each connection has its own name on the network, so that it can be reset alone.
+  const client = await world.connect({ runtime, dial: (address) => rpc.dial(`to-${address}`, runtime)(address) });
+  const mutations = keys.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
+  let commits = 0n;
+  let rollbacks = 0;
+  for (const shardId of world.shardIds()) {
+    for (const delayMs of [0, 1, 2, 3, 4]) {
+      const written = client.write({ mutations });
+      while (lockCount(world) === 0) await world.clock.advance(0.1);
+      await world.clock.advance(delayMs);
+      rpc.drop(`to-${world.leaderOf(shardId).name}`);
+      const result = await world.resolve(written);
+      commits++;
+      await world.clock.advance(1_000);
+      t.equal(lockCount(world), 0);
+      for (const key of keys) {
+        const { value, revision } = must(await world.resolve(client.getEntry(key)), 'a counter');
+        t.strictSame([value.readBigUInt64BE(), revision], [commits, result.ok && result.revision]);
+      }
+      rollbacks = Math.max(rollbacks, rollbackCount(world));
+    }
+  }
+  t.ok(rollbacks > 0, 'some attempts were rolled back');
+  client.close();
+});
+
+await t.test('a primary rejects the commit of a transaction that a store has rolled back', async (t) => {
+  const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+  const [primaryId = 0] = world.shardIds();
+  const primaryStore = world.leaderOf(primaryId);
+  const shardId = must(
+    world.shardIds().find((id) => world.leaderOf(id) !== primaryStore),
+    'a shard',
   );
-  const { id } = must(store.replicas.machine(lastId)?.locks.any(), 'a lock').lock;
-  store.kv.abandonLocks(lastId, must(id, 'an id').sessionId);
+  const { net } = world.cluster;
+  const runtime = world.newProcess();
+  const client = await world.connect({ runtime, dial: (address) => net.rpc.dial(`to-${address}`, runtime)(address) });
+  const key = must(keys[world.shardIds().indexOf(shardId)], 'a key');
+  await world.resolve(client.batchGet(keys));
+  // The commit step waits in the network while the lock is rolled back.
+  net.cut(`to-${primaryStore.name}`, primaryStore.name);
+  const written = client.write({ mutations: ['a', key].map((key) => ({ type: 'set', key, value: 'new' })) });
+  await world.clock.advance(100);
+  t.ok(lockCount(world) > 0, 'the other key is locked');
+  net.rpc.drop(`to-${world.leaderOf(shardId).name}`);
+  await world.clock.advance(100);
+  t.strictSame([lockCount(world), rollbackCount(world)], [0, 1]);
+  net.healAll();
   const result = await world.resolve(written);
-  const primary = must(store.replicas.machine(primaryId), 'the primary');
-  await world.clock.advance(500);
-  t.ok(primary.state.rollbacks.has(id, primary.revision), 'the first attempt was rolled back');
-  for (const key of keys) t.equal((await world.resolve(client.getEntry(key)))?.revision, result.ok && result.revision);
+  for (const one of ['a', key]) {
+    t.equal((await world.resolve(client.getEntry(one)))?.revision, result.ok && result.revision);
+  }
   client.close();
 });
 

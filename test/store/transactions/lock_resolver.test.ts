@@ -11,9 +11,17 @@ import {
   encodeWriteResult,
   ResultKind,
 } from '../../../src/net/wire/kv_codec.js';
+import { earlyRollbackVersion } from '../../../src/model/cluster_version.js';
+import { statusToResult } from '../../../src/net/wire/transaction_status.js';
+import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { LockResolver } from '../../../store/transactions/lock_resolver.js';
 import { StoreWorld } from '../support/store_world.js';
+
+const clusterVersion = new RecordedVersion(
+  { active: earlyRollbackVersion, required: earlyRollbackVersion },
+  () => undefined,
+);
 
 t.test('orphaned locks are resolved before their commit record, and within the deadline', async (t) => {
   const world = await StoreWorld.start();
@@ -23,6 +31,7 @@ t.test('orphaned locks are resolved before their commit record, and within the d
   const settled: string[] = [];
   const lockResolver = new LockResolver({
     clusterId: 1,
+    clusterVersion,
     storeId: store.kv.storeId,
     runtime,
     logger: silentLogger,
@@ -71,5 +80,38 @@ t.test('orphaned locks are resolved before their commit record, and within the d
     return world.clock.nowMs - begun;
   };
   t.ok((await endedAfter()) <= transactionMsMax + 200, 'a clock that was set back does not delay the resolution');
+  await world.close();
+});
+
+t.test('a read lock whose transaction another store rolled back is not released at its deadline', async (t) => {
+  const world = await StoreWorld.start();
+  await world.create(world.shard(1, [1, 2, 3]));
+  const { store, runtime } = world.store(await world.leaderOf(1));
+  const machine = must(store.replicas.machine(1), 'the shard');
+  const revision = runtime.wallMs() * 1000;
+  const settledAt: number[] = [];
+  const lockResolver = new LockResolver({
+    clusterId: 1,
+    clusterVersion,
+    storeId: store.kv.storeId,
+    runtime,
+    logger: silentLogger,
+    replicas: store.replicas,
+    members: new PlacementCalls(['placement'], runtime),
+    connector: world.placement.connector(store.kv.storeId, runtime),
+    execute: (payload) => {
+      const { id, body } = decodeOp(payload);
+      const { step } = TransactionStep.decode(must(decodeWriteCommand(body).transaction, 'a step'));
+      if (step?.$case === 'settle') settledAt.push(...step.value.settlements.map((one) => one.revision));
+      const isRollback = step?.$case === 'ask' && step.value.rollBack === true;
+      const result = statusToResult(isRollback ? { kind: 'rolledBack', clock: revision + 1 } : { kind: 'expired' });
+      return Promise.resolve(encodeResult({ id, kind: ResultKind.write, body: encodeWriteResult(result) }));
+    },
+    forward: () => Promise.reject(new Error('the leader is here')),
+  });
+  const id = { sessionId: 9, number: 1 };
+  const lock = { id, revision, lifetimeMs: 60_000, primaryKey: Buffer.from('a'), write: undefined, timeMs: 0 };
+  await lockResolver.resolve(machine, [{ key: dataKey(machine.shard.keyspaceId, Buffer.from('b')), lock }]);
+  t.strictSame(settledAt, [revision + 1]);
   await world.close();
 });
