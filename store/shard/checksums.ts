@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib';
+import { continueCrc32 } from '../../src/base/crc32.js';
 import { scrubBytesPerSecondMin } from '../../src/base/limits.js';
 import { type EngineView, isCorruptionError } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, type RowRange, sessionRange } from '../../src/storage/keys.js';
@@ -151,12 +152,12 @@ async function sumShard(
   const { shardId, keyspaceId, startKey, endKey } = shard;
   const { confVer, version } = getEpoch(shard);
   const text = [shardId, keyspaceId, confVer, version, startKey.length, endKey.length].join();
-  const sum = { checksum: crc32(endKey, crc32(startKey, crc32(text))), rows: 0, bytes: 0 };
+  const sum = { checksum: continueCrc32(endKey, continueCrc32(startKey, crc32(text))), rows: 0, bytes: 0 };
   const lengths = Buffer.alloc(8);
   const add = (key: Buffer, row: Buffer): void => {
     lengths.writeUInt32BE(key.length, 0);
     lengths.writeUInt32BE(row.length, 4);
-    sum.checksum = crc32(row, crc32(key, crc32(lengths, sum.checksum)));
+    sum.checksum = continueCrc32(row, continueCrc32(key, crc32(lengths, sum.checksum)));
     sum.rows++;
     sum.bytes += key.length + row.length;
   };

@@ -1,5 +1,5 @@
-import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.js';
+import { continueCrc32 } from '../../base/crc32.js';
 import type { LogEntry, EntryType, HardState } from '../raft/message.js';
 import type { LogBuffer } from './segments/log_buffer.js';
 
@@ -102,7 +102,7 @@ export function putEntry(out: LogBuffer, groupId: number, entry: LogEntry): numb
   const at = out.pos;
   const address = out.address;
   const term = entry.term;
-  b.writeUInt32LE(crc32(data, entrySeed(groupId, entry.index, term, entry.type, length)), at);
+  b.writeUInt32LE(continueCrc32(data, entrySeed(groupId, entry.index, term, entry.type, length)), at);
   b.writeUInt32LE(length, at + 4);
   b[at + 8] = entry.type;
   b.writeUInt32LE(term >>> 0, at + 9);
@@ -145,8 +145,10 @@ export function checkEntry(b: Buffer, at: number, groupId: number, index: number
   if (type === null) return null;
   const start = at + entryHeaderBytes;
   const entry: LogEntry = { term: termAt(b, at), index, type, data: b.subarray(start, start + length) };
-  const crc = crc32(entry.data, entrySeed(groupId, index, entry.term, type, length));
-  return crc === b.readUInt32LE(at) ? entry : null;
+  const crc = continueCrc32(entry.data, entrySeed(groupId, index, entry.term, type, length));
+  const stored = b.readUInt32LE(at);
+  // Earlier releases could store 0 for an empty entry (see continueCrc32). Zeroed bytes have no term.
+  return stored === crc || (stored === 0 && length === 0 && entry.term > 0) ? entry : null;
 }
 
 /** Receives the content of a frame's records, in order. */

@@ -56,6 +56,20 @@ void t.test('an entry’s checksum rejects another group, index or length, and a
   t.end();
 });
 
+void t.test('an empty entry has a valid checksum even if its buffer has no address', (t) => {
+  const out = new LogBuffer(1 << 20, 1 << 16);
+  out.beginFrame(1024, 100);
+  const empty = { ...entry(6, 5, ''), data: Buffer.from(new ArrayBuffer(0)) };
+  const at = putEntry(out, 9, empty) - 1024;
+  const bytes = Buffer.from(out.buffer.subarray(0, out.pos));
+  t.equal(bytes.readUInt32LE(at), entrySeed(9, 6, 5, empty.type, 0));
+  t.strictSame(checkEntry(bytes, at, 9, 6, 0), empty);
+  bytes.writeUInt32LE(0, at);
+  t.strictSame(checkEntry(bytes, at, 9, 6, 0), empty, 'as earlier releases could write it');
+  t.equal(checkEntry(bytes.fill(0), at, 9, 6, 0), null, 'zeroed bytes');
+  t.end();
+});
+
 void t.test('varints hold every number below 2^53', (t) => {
   fc.assert(
     fc.property(safe, (value) => {
