@@ -124,6 +124,10 @@ export class StoreServer {
     return (this.#closing ??= this.#closeAll());
   }
 
+  isDiskStalled(): boolean {
+    return this.#store?.multi.stats().diskStalled === true;
+  }
+
   /** A close() that overtakes the start does not release what the start acquires afterwards. */
   #checkOpen(): void {
     if (this.#closing !== null) throw new Error('the store is stopping');

@@ -15,6 +15,8 @@ import { writeReadyFile } from './ready_file.js';
 
 /** The process exits after this time even if graceful shutdown has not finished. */
 const closeMsMax = 15_000;
+/** The same limit if the disk is known to be stalled. It leaves time to transfer leaderships. */
+const stalledCloseMsMax = 3_000;
 
 /** Logs use level names and ISO 8601 timestamps, which both people and log collectors can read. */
 const logFormat = {
@@ -25,6 +27,8 @@ const logFormat = {
 export interface Server {
   start(): Promise<void>;
   close(): Promise<void>;
+  /** Whether a thread is known to be blocked on the disk, so that neither close() nor a normal exit can finish. */
+  isDiskStalled?(): boolean;
 }
 
 /** The facilities that the process provides to a server. */
@@ -64,7 +68,7 @@ export interface ServerProgram<C extends ServerConfig, S extends Server> {
  *     {"event":"ready","storeId":1,"clusterId":7,"address":"127.0.0.1:4711","metrics":"127.0.0.1:4712"}
  *
  * Logs go to standard error, and so does a plain-text message if the server cannot start. SIGTERM, SIGINT and
- * SIGHUP start a graceful shutdown, and a second signal exits immediately. The exit codes are defined in
+ * SIGHUP start a graceful shutdown, and a second signal kills the process. The exit codes are defined in
  * src/base/config/exit_codes.ts.
  */
 export async function runServer<C extends ServerConfig, S extends Server>(
@@ -74,6 +78,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   const flags = parseFlags(program, argv);
   let logger: PinoLogger | null = null;
   let serving = false;
+  let created: Server | null = null;
   const fatal = (error: unknown): never => {
     const code = program.chooseExitCode(error) ?? chooseExitCode(error);
     // Most startup errors are for the user to fix and need no stack trace.
@@ -83,6 +88,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
       for (const line of formatErrorLines(error)) process.stderr.write(`${program.name}: ${redactSecrets(line)}\n`);
       logger?.debug({ err: error }, 'the server could not start');
     }
+    if (logger !== null && created?.isDiskStalled?.() === true) killProcess('the disk is stalled', logger);
     process.exit(code);
   };
   process.on('uncaughtException', fatal);
@@ -99,6 +105,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     const log = logger;
     const stop = (reason: string): void => closeAndExit(server, reason, log);
     const server = await program.create({ config, explicitSettings, logger, fatal, stop });
+    created = server;
     if (flags['check'] === true) process.exit(exitCodes.ok);
     stopOnSignal(stop, flags['exitOnStdinEnd'] === true);
     await server.start();
@@ -142,17 +149,33 @@ function chooseExitCode(error: unknown): number {
 let closing = false;
 
 function closeAndExit(server: Server, reason: string, logger: Logger): void {
-  if (closing) process.exit(exitCodes.failure);
+  if (closing) killProcess('a second request to stop arrived', logger);
   closing = true;
   logger.info({ why: reason }, 'closing');
-  setTimeout(() => process.exit(exitCodes.failure), closeMsMax).unref();
+  setTimeout(() => killProcess('graceful shutdown did not finish in time', logger), closeMsMax).unref();
+  const killIfStalled = (): void => {
+    if (server.isDiskStalled?.() === true) killProcess('the disk is stalled', logger);
+  };
+  setInterval(killIfStalled, stalledCloseMsMax).unref();
   server.close().then(
     () => process.exit(exitCodes.ok),
     (error: unknown) => {
       logger.error({ err: error }, 'graceful shutdown failed');
+      killIfStalled();
       process.exit(exitCodes.failure);
     },
   );
+}
+
+/**
+ * Ends the process without waiting for its threads. process.exit() joins them, and thus never returns while one
+ * is blocked on the disk. No acknowledged write is lost, because every start runs crash recovery.
+ */
+function killProcess(reason: string, logger: Logger): never {
+  logger.error({ why: reason, pid: process.pid }, 'killing the process');
+  process.kill(process.pid, 'SIGKILL');
+  // Process 1 of a container ignores its own SIGKILL.
+  process.abort();
 }
 
 function stopOnSignal(stop: (reason: string) => void, onStdinEnd: boolean): void {

@@ -1,0 +1,54 @@
+import { type ChildProcessWithoutNullStreams, execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { packageRoot } from '../../src/base/package_root.js';
+import { ended } from '../tools/cli/support/run_skerry.js';
+
+// The timeout only detects hangs.
+t.setTimeout(120_000);
+
+async function start(
+  t: Test,
+  knowledge: 'stalled' | 'unaware',
+  prefix: readonly string[] = [],
+): Promise<ChildProcessWithoutNullStreams> {
+  const fifo = join(t.testdir(), 'fifo');
+  execFileSync('mkfifo', [fifo]);
+  const [command = '', ...args] = [
+    ...prefix,
+    process.execPath,
+    join(packageRoot, 'dist/test/server/hanging_server.js'),
+    fifo,
+    knowledge,
+  ];
+  const server = spawn(command, args);
+  t.teardown(() => server.kill('SIGKILL'));
+  await once(server.stdout, 'data');
+  return server;
+}
+
+for (const [name, knowledge, signals, logged] of [
+  ['at the shutdown limit', 'unaware', ['SIGTERM'], /did not finish in time/],
+  ['early if it knows that its disk is stalled', 'stalled', ['SIGTERM'], /the disk is stalled/],
+  ['on a second signal', 'unaware', ['SIGTERM', 'SIGINT'], /second request to stop/],
+  ['after a fatal error', 'stalled', ['SIGUSR2'], /as meant.*the disk is stalled/s],
+] as const) {
+  await t.test(`a server with a blocked thread exits ${name}`, async (t) => {
+    const server = await start(t, knowledge);
+    for (const signal of signals) server.kill(signal);
+    t.match((await ended(server)).stderr, logged);
+    t.equal(server.signalCode, 'SIGKILL');
+  });
+}
+
+const namespace = ['--user', '--map-root-user', '--pid', '--kill-child'];
+const skip = spawnSync('unshare', [...namespace, 'true']).status !== 0 && 'needs a PID namespace';
+
+await t.test('a server with a blocked thread exits as process 1 of a container', { skip }, async (t) => {
+  // The shell becomes the server. Its child sends the signal, and no core file is written.
+  const script = 'ulimit -c 0; exec 3<&0; (read -r line <&3; kill -TERM 1) & exec "$@"';
+  const server = await start(t, 'stalled', ['unshare', ...namespace, 'sh', '-c', script, 'sh']);
+  server.stdin.write('stop\n');
+  t.match((await ended(server)).stderr, /the disk is stalled","pid":1,/);
+});
