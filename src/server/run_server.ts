@@ -27,7 +27,7 @@ const logFormat = {
 export interface Server {
   start(): Promise<void>;
   close(): Promise<void>;
-  /** Whether a thread is known to be blocked on the disk, so that neither close() nor a normal exit can finish. */
+  /** Whether a thread is known to be blocked on the disk, so that a normal exit cannot finish. */
   isDiskStalled?(): boolean;
 }
 
@@ -168,8 +168,8 @@ function closeAndExit(server: Server, reason: string, logger: Logger): void {
 }
 
 /**
- * Ends the process without waiting for its threads. process.exit() joins them, and thus never returns while one
- * is blocked on the disk. No acknowledged write is lost, because every start runs crash recovery.
+ * Ends the process without waiting for its threads. process.exit() joins them, and thus never returns while
+ * one is blocked on the disk. No acknowledged write is lost, because every start runs crash recovery.
  */
 function killProcess(reason: string, logger: Logger): never {
   logger.error({ why: reason, pid: process.pid }, 'killing the process');

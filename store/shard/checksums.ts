@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { continueCrc32 } from '../../src/base/crc32.js';
+import { continueCrc32 } from '../../src/consensus/log/crc32.js';
 import { scrubBytesPerSecondMin } from '../../src/base/limits.js';
 import { type EngineView, isCorruptionError } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, type RowRange, sessionRange } from '../../src/storage/keys.js';

@@ -130,8 +130,8 @@ export class LockResolver {
       await execute(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
     );
     if (status.kind === 'pending') return;
-    // Another store may have rolled the transaction back early. Releasing read locks at its deadline would then
-    // move this shard's revisions ahead of the clock, so the primary is asked for a closer bound.
+    // Another store may have rolled the transaction back early. Releasing read locks at its deadline would
+    // then move this shard's revisions ahead of the clock, so the primary is asked for a closer bound.
     const mayBeEarly = !isOverdue && this.#options.clusterVersion.current.active >= earlyRollbackVersion;
     if (status.kind === 'expired' && !rollBack && mayBeEarly)
       return this.#resolveTransaction(shard, held, true, execute);

@@ -14,7 +14,7 @@ await runServer(
       process.on('SIGUSR2', () => fatal(new Error('as meant')));
       return {
         start: () => Promise.resolve(),
-        close: async () => void (await blocked),
+        close: () => blocked.then(() => undefined),
         isDiskStalled: () => knowledge === 'stalled',
       };
     },

@@ -15,7 +15,7 @@ async function start(
 ): Promise<ChildProcessWithoutNullStreams> {
   const fifo = join(t.testdir(), 'fifo');
   execFileSync('mkfifo', [fifo]);
-  const [command = '', ...args] = [
+  const [command, ...args] = [
     ...prefix,
     process.execPath,
     join(packageRoot, 'dist/test/server/hanging_server.js'),
@@ -29,15 +29,15 @@ async function start(
 }
 
 for (const [name, knowledge, signals, logged] of [
-  ['at the shutdown limit', 'unaware', ['SIGTERM'], /did not finish in time/],
-  ['early if it knows that its disk is stalled', 'stalled', ['SIGTERM'], /the disk is stalled/],
-  ['on a second signal', 'unaware', ['SIGTERM', 'SIGINT'], /second request to stop/],
-  ['after a fatal error', 'stalled', ['SIGUSR2'], /as meant.*the disk is stalled/s],
+  ['at the shutdown limit', 'unaware', ['SIGTERM'], 'did not finish in time'],
+  ['early if it knows that its disk is stalled', 'stalled', ['SIGTERM'], 'the disk is stalled'],
+  ['on a second signal', 'unaware', ['SIGTERM', 'SIGINT'], 'second request to stop'],
+  ['after a fatal error', 'stalled', ['SIGUSR2'], 'as meant.*the disk is stalled'],
 ] as const) {
   await t.test(`a server with a blocked thread exits ${name}`, async (t) => {
     const server = await start(t, knowledge);
     for (const signal of signals) server.kill(signal);
-    t.match((await ended(server)).stderr, logged);
+    t.match((await ended(server)).stderr, new RegExp(logged, 's'));
     t.equal(server.signalCode, 'SIGKILL');
   });
 }

@@ -48,6 +48,25 @@ export class SimWorld {
     return this.resolve(SkerryClient.connect({ ...this.options(), ...options }));
   }
 
+  /**
+   * Connects a client whose close() the stores do not notice, as when it freezes behind a proxy. Its locks
+   * stay until their deadline.
+   */
+  connectSilent(): Promise<SkerryClient> {
+    const runtime = this.newProcess();
+    const dial = this.cluster.net.rpc.dial(`client-${this.#clients}`, runtime);
+    return this.connect({
+      runtime,
+      dial: (address) => {
+        const channel = dial(address);
+        const duplex = channel.duplex.bind(channel);
+        channel.duplex = (method, handlers) => Object.assign(duplex(method, handlers), { cancel: () => undefined });
+        channel.close = () => undefined;
+        return channel;
+      },
+    });
+  }
+
   resolve<T>(promise: Promise<T>): Promise<T> {
     return this.clock.resolve(promise);
   }

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { SkerryClient, WriteRequest } from '../../../src/client/index.js';
+import type { WriteRequest } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 
@@ -12,20 +12,10 @@ function lockCount(world: SimWorld): number {
   return machines.reduce((sum, { locks }) => sum + locks.size, 0);
 }
 
-/** Connects a client whose crash() does not close its connections, as when its machine loses power. */
-async function connectCrashing(world: SimWorld): Promise<{ client: SkerryClient; crash: () => void }> {
-  const client = await world.connect(world.options(world.newProcess(), 'crashing'));
-  const crash = (): void => {
-    for (const { name } of world.cluster.stores) world.cluster.net.cut('crashing', name);
-    client.close();
-  };
-  return { client, crash };
-}
-
 /** Commits with a client that crashes before it resolves its locks. Returns the commit revision. */
 async function commitAndCrash(world: SimWorld, request: WriteRequest): Promise<number> {
-  const { client, crash } = await connectCrashing(world);
-  const answer = await world.resolve(client.write(request).finally(crash));
+  const client = await world.connectSilent();
+  const answer = await world.resolve(client.write(request).finally(() => client.close()));
   await world.clock.advance(200);
   if (!answer.ok || lockCount(world) === 0) throw new Error('the commit left no locks');
   return answer.revision;
@@ -88,10 +78,10 @@ await t.test('a watcher receives the whole commit of a crashed client', async (t
 
 await t.test('stores roll back the locks of a client that crashed before its commit', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
-  const { client, crash } = await connectCrashing(world);
+  const client = await world.connectSilent();
   const failed = assertRejects(t, client.write(write), { code: 'CLIENT_CLOSED' });
   while (lockCount(world) === 0) await world.clock.advance(0.1);
-  crash();
+  client.close();
   await failed;
   await world.clock.advance(12_000);
   t.equal(lockCount(world), 0);

@@ -15,7 +15,7 @@ function lockCount(world: SimWorld): number {
  * Counts the whole keyspace in a transaction, and closes the client as soon as every replica has the lock.
  */
 async function lockEverythingAndCrash(world: SimWorld): Promise<void> {
-  const client = await world.connect();
+  const client = await world.connectSilent();
   const report = client.transaction(async (tx) => tx.add({ type: 'set', key: 'n', value: String(await tx.count()) }));
   const ended = report.catch(() => undefined);
   while (lockCount(world) === 0) await world.clock.advance(0.05);
@@ -65,7 +65,7 @@ const largeWrite = {
 for (const isCommitted of [true, false]) {
   await t.test(`stores ${isCommitted ? 'complete' : 'roll back'} the large write of a crashed client`, async (t) => {
     const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
-    const client = await world.connect();
+    const client = await world.connectSilent();
     const write = client.write(largeWrite).then(
       () => client.close(),
       () => undefined,

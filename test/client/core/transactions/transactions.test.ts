@@ -232,7 +232,7 @@ t.test(
     const world = await SimWorld.start({ splitKeys });
     const reader = await world.connect();
     await world.resolve(textsOf(reader, 'a', 'h', 'n'));
-    const writer = await world.connect();
+    const writer = await world.connectSilent();
     writer.write({ mutations: ['a', 'h', 'n'].map((key) => set(key, 'x')) }).catch(() => undefined);
     await world.clock.advance(3);
     writer.close();
