@@ -101,6 +101,9 @@ export async function locksFromTheFuture(stage: Stage): Promise<void> {
 export async function frontendCloses(stage: Stage): Promise<void> {
   const { cluster, client } = stage;
   const { left, right } = await splitInTwo(stage);
+  // The stores would otherwise hide the fault, which they cannot do before cluster version 5.
+  const sweepers = cluster.running().map(({ store }) => store.lockSweeper);
+  for (const sweeper of sweepers) sweeper.abandon = () => undefined;
   const writeAndClose = client.open(async (options) => {
     const opener = new KeyspaceOpener({ ...options, keyspace, runtime: client.runtime }, {}, silentLogger);
     await (await opener.opened).write({ mutations });
@@ -109,6 +112,7 @@ export async function frontendCloses(stage: Stage): Promise<void> {
   await cluster.clock.resolve(writeAndClose);
   await cluster.clock.advance(transactionMsMax / 5);
   if (listLocks(cluster, [left, right]).length > 0) throw new SafetyError('a graceful shutdown left locks behind');
+  for (const sweeper of sweepers) Reflect.deleteProperty(sweeper, 'abandon');
 }
 
 /**
