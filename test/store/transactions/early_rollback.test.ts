@@ -112,6 +112,52 @@ await t.test('a primary rejects the commit of a transaction that a store has rol
   client.close();
 });
 
+await t.test('a commit that is retried after a lost connection outlasts a lock on its key', async (t) => {
+  const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+  const { net } = world.cluster;
+  const [first = '', second = ''] = world.shardIds().map((shardId) => world.leaderOf(shardId).name);
+  const addOne = (written: string[]) => written.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
+  /** Connects a client whose frames to one store are lost while `isLosing` is set. */
+  const connect = async (name: string, storeName: string) => {
+    const runtime = world.newProcess();
+    const link = { isLosing: false };
+    const client = await world.connect({
+      runtime,
+      dial: (address) => {
+        const channel = net.rpc.dial(`${name}-${address}`, runtime)(address);
+        const duplex = channel.duplex.bind(channel);
+        channel.duplex = (method, handlers) => {
+          const stream = duplex(method, handlers);
+          const write = stream.write.bind(stream);
+          stream.write = (frame) => (link.isLosing && address.startsWith(storeName)) || write(frame);
+          return stream;
+        };
+        return channel;
+      },
+    });
+    t.teardown(() => client.close());
+    await world.resolve(client.batchGet(keys));
+    link.isLosing = true;
+    return { client, link };
+  };
+  const retried = await connect('retried', second);
+  const blocker = await connect('blocker', first);
+  const written = retried.client.write({ mutations: addOne(['h', 'z']) });
+  await world.clock.advance(100);
+  const blocked = Promise.allSettled([blocker.client.write({ mutations: addOne(['a', 'h']) })]);
+  await world.clock.advance(100);
+  retried.link.isLosing = false;
+  net.rpc.drop(`retried-${second}`);
+  t.ok((await world.resolve(written)).ok);
+  const counters = await world.resolve(retried.client.batchGet(['h', 'z']));
+  t.strictSame(
+    counters.map((value) => value?.readBigUInt64BE()),
+    [1n, 1n],
+  );
+  blocker.client.close();
+  await blocked;
+});
+
 await t.test('a rollback record survives a restart, a split and a merge until its deadline', async (t) => {
   const id = { sessionId: 5, number: 1 };
   const state = new ShardState();

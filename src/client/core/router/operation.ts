@@ -43,8 +43,9 @@ type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' |
  *     queued   it waits for an in-flight slot, and a write waits for the earlier writes to its keys
  *     direct   it skips both, because it belongs to admitted work or the queued operations may wait for it
  *     noWait   as `direct`, and it fails on a locked key, because its submitter holds locks
+ *     commit   as `noWait`, but it waits if an earlier attempt may have been applied, to learn the outcome
  */
-export type Lane = 'queued' | 'direct' | 'noWait';
+export type Lane = 'queued' | 'direct' | 'noWait' | 'commit';
 
 /** The failure of the last attempt. It becomes the cause of the final error. */
 export interface LastFailure {

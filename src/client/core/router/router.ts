@@ -332,7 +332,7 @@ export class Router implements SuspendingRouter {
         return;
       case 'backOff':
       case 'rotate':
-        if (operation.lane === 'noWait' && reply?.detail?.$case === 'keyLocked') {
+        if (reply?.detail?.$case === 'keyLocked' && !waitsForLocks(operation)) {
           this.#fail(operation, finalError(operation, code, reply, message));
           return;
         }
@@ -499,4 +499,9 @@ export class Router implements SuspendingRouter {
     this.#policyFor(operation).release(operation, isAbandoned);
     this.#admissionControl.admitQueued();
   }
+}
+
+/** A waiting commit keeps its own locks, but only until their deadline, which ends any deadlock. */
+function waitsForLocks({ lane, maybeApplied }: Operation): boolean {
+  return lane === 'commit' ? maybeApplied : lane !== 'noWait';
 }

@@ -44,8 +44,9 @@ const retry: AttemptOutcome = Object.freeze({ kind: 'retry', clock: 0 });
  *                  └───────────────────── roll back ◀────────────────────┘
  *
  * The commit of the primary part is the commit point. An attempt never waits for a lock while it holds
- * locks, so deadlocks are impossible. A transaction without a primary part only reads: it takes its locks,
- * confirms that it still has them, and rolls back.
+ * locks, so deadlocks are impossible. The exception is a commit whose response was lost, which waits until
+ * the deadline at most. A transaction without a primary part only reads: it takes its locks, confirms that it
+ * still has them, and rolls back.
  */
 export class CommitAttempt {
   readonly #port: TransactionPort;
@@ -259,7 +260,7 @@ export class CommitAttempt {
       const conditions = { checks: part?.checks ?? [], report, reservation, transaction: encodeStep(step) };
       const init = stepInit(key, this.#write.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
-      this.#port.submit(this.#lastStep, undefined, 'noWait');
+      this.#port.submit(this.#lastStep, undefined, step.$case === 'commit' ? 'commit' : 'noWait');
     });
   }
 
