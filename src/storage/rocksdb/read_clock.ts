@@ -14,7 +14,7 @@ function openSchedstat(): number | null {
 }
 
 /**
- * A monotonic clock, in milliseconds, that stands still while this thread waits for a processor. More threads
+ * A monotonic clock, in milliseconds, that is paused while this thread waits for a processor. More threads
  * help a read that waits for the disk, and only hurt one that waits for the CPU.
  */
 export function readClockMs(): number {
