@@ -160,8 +160,8 @@ export const slowAfterMs = 2_500;
 export const delayMemoryMs = 30_000;
 /** Round trips are summed over this many milliseconds, because few of them are late even on a lossy link. */
 export const linkWindowMs = 8_000;
-/** An event loop delay of this many milliseconds makes round trips late without any loss. */
-export const loopPauseMs = 50;
+/** Event loop delays of this many milliseconds at both ends make a round trip late without any loss. */
+export const loopPauseMs = 25;
 /** If a store uses this much of a core, its event loop lags because of load, which a transfer only moves. */
 export const busyCpuCores = 0.7;
 /** The event loop lag of a starting store is ignored for this many milliseconds, while it catches up. */

@@ -60,6 +60,8 @@ type TimedCause = (typeof timedCauses)[number]['cause'];
 export class StoreDelays {
   /** Oldest first. */
   readonly #intervals = new Map<number, Interval[]>();
+  /** The intervals in which the event loop paused, which are usually none. */
+  readonly #pauses = new Map<number, Interval[]>();
 
   record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined, nowMs: number): void {
     // Stores of earlier releases do not measure enough to tell the causes apart.
@@ -78,10 +80,15 @@ export class StoreDelays {
       peers: delays.peers,
     });
     this.#intervals.set(storeId, intervals);
+    this.#pauses.set(
+      storeId,
+      intervals.filter(({ hasPaused }) => hasPaused),
+    );
   }
 
   forget(storeId: number): void {
     this.#intervals.delete(storeId);
+    this.#pauses.delete(storeId);
   }
 
   /** Whether the store has recently measured what `cause` is about. */
@@ -138,9 +145,10 @@ export class StoreDelays {
    * the other stores.
    */
   #judgeLinks(storeId: number, links: readonly Link[], nowMs: number, scale: number): Outlier | null {
-    const intervals = this.#since(storeId, nowMs - linkWindowMs);
-    const late = intervals.filter(({ peers }) => peers.some(({ lateCount }) => lateCount > 0));
-    if (!isLongEnough(late.slice(intervals.filter(({ hasPaused }) => hasPaused).length))) return null;
+    const late = this.#since(storeId, nowMs - linkWindowMs).filter((interval) =>
+      this.#withoutPauses(interval).some(({ lateCount }) => lateCount > 0),
+    );
+    if (!isLongEnough(late)) return null;
     const shares = (isOwn: boolean): number[] =>
       links.filter(({ ends }) => ends.includes(storeId) === isOwn).map((link) => link.lateCount / link.count);
     const sorted = shares(true).sort((a, b) => a - b);
@@ -157,7 +165,7 @@ export class StoreDelays {
     const compared = new Set(storeIds);
     const links = new Map<string, Link>();
     for (const storeId of storeIds) {
-      for (const peer of this.#since(storeId, nowMs - linkWindowMs).flatMap(({ peers }) => peers)) {
+      for (const peer of this.#since(storeId, nowMs - linkWindowMs).flatMap((one) => this.#withoutPauses(one))) {
         if (!compared.has(peer.storeId)) continue;
         const ends = [Math.min(storeId, peer.storeId), Math.max(storeId, peer.storeId)] as const;
         const link = links.get(ends.join()) ?? { ends, count: 0, lateCount: 0 };
@@ -167,6 +175,13 @@ export class StoreDelays {
       }
     }
     return [...links.values()];
+  }
+
+  /** A round trip waits for the event loops at both ends, so it measures the link only if neither paused. */
+  #withoutPauses({ atMs, durationMs, hasPaused, peers }: Interval): PeerRoundTrips[] {
+    const overlaps = (pause: Interval): boolean =>
+      pause.atMs > atMs - durationMs && pause.atMs - pause.durationMs < atMs;
+    return hasPaused ? [] : peers.filter(({ storeId }) => this.#pauses.get(storeId)?.some(overlaps) !== true);
   }
 
   /** Returns just enough of the newest intervals with this measurement for a verdict, or all if too few. */

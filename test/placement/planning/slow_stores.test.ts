@@ -100,6 +100,8 @@ const harmless: Readonly<Record<string, Conditions>> = {
   'a disk that is slower than the others but still fast': { 1: { syncMs: 50 } },
   'an uneven overload': { 1: { lagMs: 60, syncMs: 150 }, 2: { lagMs: 20, syncMs: 40 }, 3: { lagMs: 5 } },
   'a store that is busy with a hot shard': { 1: { lagMs: 60, cpuCores: 1, syncMs: 120, readMs: 100, late: 3 } },
+  'short pauses at both ends of the round trips': { 1: { lagMs: 15, late: 2 }, 2: { lagMs: 15 }, 3: { lagMs: 15 } },
+  'a store whose peers pause': { 1: { late: 2 }, 2: { lagMs: 30 }, 3: { lagMs: 30 } },
   'the only store that reads': { 1: { readMs: 40 }, 2: { readMs: null }, 3: { readMs: null } },
   'a store of an earlier release': { 1: { ...slowDisk, isOld: true } },
 };
