@@ -237,7 +237,10 @@ function transferLeader({ machine, group }: LeaderReplica, { toReplicaId }: Tran
   if (machine.findHost(toReplicaId) === 0)
     return failedPrecondition('NOT_A_MEMBER', `replica ${toReplicaId} is not a member`);
   if (group.transferLeader(toReplicaId)) return null;
-  return failedPrecondition('REPLICA_AWAY', `the store of replica ${toReplicaId} is unreachable`);
+  return failedPrecondition(
+    'REPLICA_AWAY',
+    `the store of replica ${toReplicaId} is unreachable, or its disk is stalled`,
+  );
 }
 
 async function proposeCommand(

@@ -54,7 +54,10 @@ export interface Group<Result = unknown> {
    * before this call. Otherwise it must call readIndex().
    */
   readsNow(): boolean;
-  /** Starts a leadership transfer. Returns false if the target's host is down or this replica is stopped. */
+  /**
+   * Starts a leadership transfer. Returns false if the target's host is down or its disk is stalled, or if this
+   * replica is stopped.
+   */
   transferLeader(toReplicaId: number): boolean;
   /**
    * On the leader, returns true once an entry appended after the last applied membership change is committed.

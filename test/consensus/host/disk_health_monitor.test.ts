@@ -67,6 +67,25 @@ t.test('a host with a stalled disk transfers its leaderships and does not campai
   await cluster.close();
 });
 
+t.test('no leader blocks its writes for a transfer to a host whose disk hangs', async (t) => {
+  const cluster = await ledByFirst();
+  const release = holdSyncs(cluster.host(2).disk);
+  const group = cluster.group(1, 1);
+  const target = cluster.group(2, 1).replicaId;
+  void cluster.set(group, 'a', '1');
+  await cluster.clock.advance(900);
+  t.ok(group.transferLeader(target), 'nothing is known yet');
+  await cluster.clock.advance(600);
+  t.equal(group.status().leadTransferee, 0, 'the transfer is aborted before its timeout');
+  t.notOk(group.transferLeader(target));
+  assertMatch(t, await cluster.clock.resolve(cluster.set(group, 'b', '2')), { status: 'applied' });
+  release();
+  await cluster.clock.advance(500);
+  t.ok(group.transferLeader(target));
+  await cluster.clock.until(() => cluster.leaderHost(1) === 2, 'the recovered host leads');
+  await cluster.close();
+});
+
 t.test('a host that recovered from a stall campaigns again when there is no leader', async (t) => {
   const cluster = await ledByFirst();
   const release = holdSyncs(cluster.host(1).disk);

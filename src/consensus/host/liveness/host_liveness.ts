@@ -23,7 +23,10 @@ const suspicionElections = 6;
  * suspicion expires after a while, because a slow leader is better than none.
  */
 export class HostLiveness {
-  /** Hosts whose disks are stalled. */
+  /**
+   * Hosts whose disks are stalled, or halfway there. Such a host could not sync its vote before a leadership
+   * transfer times out, and the others learn of it before it starts to give away its own leaderships.
+   */
   readonly stalled = new Set<number>();
   /** Hosts whose disks are too full for client writes. */
   readonly diskFull = new Set<number>();
@@ -85,7 +88,7 @@ export class HostLiveness {
     }
     if (diskFull) this.diskFull.add(hostId);
     else this.diskFull.delete(hostId);
-    if (syncAgeMs < options.diskStallMs) {
+    if (syncAgeMs < options.diskStallMs / 2) {
       this.stalled.delete(hostId);
       this.#suspectTick.delete(hostId);
       return false;

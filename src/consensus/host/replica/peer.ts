@@ -179,10 +179,15 @@ export class Peer<Result> implements Group<Result>, Replica {
   }
 
   transferLeader(toReplicaId: number): boolean {
-    if (!this.#isOpen() || (this.isLeader() && this.hibernation.isDisconnected(toReplicaId))) return false;
+    if (!this.#isOpen() || (this.isLeader() && !this.#canTakeOver(toReplicaId))) return false;
     this.#use();
     this.core.transferLeader(toReplicaId);
     return true;
+  }
+
+  /** A transfer blocks writes until it completes or times out, so its target must be able to complete it. */
+  #canTakeOver(replicaId: number): boolean {
+    return !this.hibernation.isDisconnected(replicaId) && !this.#parts.liveness.stalled.has(this.findHost(replicaId));
   }
 
   /** Aborts a leadership transfer to a failed host, so that writes can resume. */
@@ -297,6 +302,8 @@ export class Peer<Result> implements Group<Result>, Replica {
   tick(): void {
     if (this.core.tick() && !this.dirty) this.#sendOrMarkDirty();
     if (this.core.role === 'leader') this.hibernation.tickLeader();
+    const { transferee } = this.core;
+    if (transferee !== 0 && !this.#canTakeOver(transferee)) this.unreachable(transferee);
     // Otherwise a replica that never learned of its removal would follow its old leader forever.
     if (this.core.isOrphaned()) this.forgetLeader();
     this.#proposals?.expire();
