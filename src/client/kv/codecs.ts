@@ -26,8 +26,12 @@ const json: Codec<unknown> = {
     rejectLossyJson(value);
     return Buffer.from(text, 'utf8');
   },
-  decode: (stored): unknown => JSON.parse(stored.toString('utf8')),
+  decode: (stored) => decodeJson(stored, 0),
 };
+
+export function decodeJson(bytes: Buffer, at: number): unknown {
+  return JSON.parse(bytes.toString('utf8', at));
+}
 
 /**
  * Throws for values that JSON.stringify would silently change. A separate pass adds a fifth to the encoding

@@ -1,4 +1,5 @@
-import { decodeRow } from '../../net/wire/row_codec.js';
+import type { KeyRow } from '../../net/wire/kv_codec.js';
+import { decodeRowInPlace } from '../../net/wire/row_codec.js';
 import {
   checkOptionNames,
   validatePositiveInteger,
@@ -10,6 +11,7 @@ import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../core/raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
+import { flattenPages } from './flatten_pages.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, explainHowToSkip, isUnreadable, type UnreadableOptions } from './unreadable.js';
 
@@ -24,7 +26,9 @@ export interface ListOptions extends ReadOptions, UnreadableOptions {
 }
 
 /** A source of rows. It yields single rows or whole pages, which may be views of a larger buffer. */
-type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry | readonly KeyEntry[]>;
+type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry | readonly KeyRow[]>;
+
+type ListedRow = KeyEntry | KeyRow;
 
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', 'onUnreadable', ...readOptionNames]);
 
@@ -42,7 +46,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   #hasMore = true;
 
   /** `scan` is the source of the rows. The default reads the current entries. */
-  constructor(scope: Scope, range: KeyRange, options: ListOptions, scan: Scan = scanCurrent(scope)) {
+  constructor(scope: Scope, range: KeyRange, options: ListOptions, scan: Scan = (all) => scope.client.scanPages(all)) {
     this.#scan = scan;
     this.#scope = scope;
     this.#range = range;
@@ -64,22 +68,29 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<Entry<T>, void, undefined> {
-    return this.#iterate(false, (row) => decodeEntry(this.#scope, this.#scope.keys.decode(row.key), row, true));
+    const scope = this.#scope;
+    // A row is decoded only when it is needed, so that its garbage does not survive a collection.
+    const decode = (row: ListedRow): Entry<T> =>
+      decodeEntry(scope, scope.keys.decode(row.key), 'row' in row ? decodeRowInPlace(row.row) : row, true);
+    return flattenPages(this.#readPages(false, decode));
   }
 
   /** Iterates over the keys only, without transferring the values. */
   keys(): AsyncGenerator<Key, void, undefined> {
-    return this.#iterate(true, (row) => this.#scope.keys.decode(row.key));
+    return flattenPages(this.#readPages(true, (row) => this.#scope.keys.decode(row.key)));
   }
 
-  /** Each row passes through only this one generator, because a generator costs several promises per item. */
-  async *#iterate<Item>(keysOnly: boolean, decode: (row: KeyEntry) => Item): AsyncGenerator<Item, void, undefined> {
+  /** Each page must be consumed before the next is requested. */
+  async *#readPages<Item>(
+    keysOnly: boolean,
+    decode: (row: ListedRow) => Item,
+  ): AsyncGenerator<Generator<Item, void, undefined>, void, undefined> {
     checkOptionNames(this.#options, listOptionNames);
     checkOnUnreadable(this.#options);
     const { after, limit, onUnreadable, ...options } = this.#options;
     const { keys, client } = this.#scope;
     const range = keys.encodeRange(this.#range);
-    let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
+    const left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
     // One entry beyond the limit shows whether another page exists.
     const rowsMax = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
     const end = range.end ?? (client.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
@@ -88,24 +99,12 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const most = isBounded ? { limit: rowsMax } : { pageSize: Math.min(rowsMax, scanPageRowsDefault) };
     const fullScan = range.fullScan ?? false;
     const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: decodeCursor(after) };
+    const progress = { left, onUnreadable };
     this.#hasMore = true;
     try {
       for await (const found of this.#scan(scan)) {
-        for (const row of 'key' in found ? [found] : found) {
-          if (!keys.has(row.key)) continue;
-          if (left-- === 0) return;
-          this.#cursor = row.key;
-          let item: Item;
-          try {
-            item = decode(row);
-          } catch (error) {
-            if (!isUnreadable(error)) throw error;
-            if (onUnreadable === undefined) throw explainHowToSkip(error, this.cursor);
-            onUnreadable(error);
-            continue;
-          }
-          yield item;
-        }
+        yield this.#decodePage('key' in found ? [found] : found, decode, progress);
+        if (progress.left < 0) return;
       }
       this.#hasMore = false;
     } finally {
@@ -113,18 +112,30 @@ export class List<T> implements AsyncIterable<Entry<T>> {
       this.#cursor = this.cursor;
     }
   }
-}
 
-/** Returns a source that reads the current entries page by page. */
-function scanCurrent({ client }: Scope): Scan {
-  return async function* (options) {
-    for await (const rows of client.scanPages(options)) {
-      yield rows.map(({ key, row }) => {
-        const { tag, revision, expiresAtMs, value } = decodeRow(row);
-        return { key, tag, revision, expiresAtMs, value };
-      });
+  /** `progress.left` becomes negative at the first row beyond the limit. */
+  *#decodePage<Item>(
+    rows: readonly ListedRow[],
+    decode: (row: ListedRow) => Item,
+    progress: { left: number } & UnreadableOptions,
+  ): Generator<Item, void, undefined> {
+    for (const row of rows) {
+      if (!this.#scope.keys.has(row.key)) continue;
+      if (progress.left-- === 0) return;
+      this.#cursor = row.key;
+      let item: Item;
+      try {
+        item = decode(row);
+      } catch (error) {
+        const { onUnreadable } = progress;
+        if (!isUnreadable(error)) throw error;
+        if (onUnreadable === undefined) throw explainHowToSkip(error, this.cursor);
+        onUnreadable(error);
+        continue;
+      }
+      yield item;
     }
-  };
+  }
 }
 
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */

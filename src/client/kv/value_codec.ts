@@ -1,5 +1,5 @@
 import { invalidArgument, SkerryError } from '../errors.js';
-import { codecs, type Codec } from './codecs.js';
+import { codecs, type Codec, decodeJson } from './codecs.js';
 
 /** A synchronous Standard Schema (standardschema.dev), such as one from Zod, Valibot or ArkType. */
 export interface Schema<T> {
@@ -20,6 +20,8 @@ interface SchemaIssue {
 interface StoredValue {
   readonly tag: number;
   readonly value: Buffer;
+  /** The number of bytes at the start of `value` that are not part of it. */
+  readonly valueAt?: number;
 }
 
 const builtIn: ReadonlyMap<number, Codec<unknown>> = new Map(Object.values(codecs).map((codec) => [codec.tag, codec]));
@@ -71,7 +73,7 @@ export class ValueCodec {
    * keep in memory.
    * @throws SkerryError UNREADABLE
    */
-  decode({ tag, value }: StoredValue, isBorrowed = false): unknown {
+  decode({ tag, value, valueAt = 0 }: StoredValue, isBorrowed = false): unknown {
     const codec = tag === this.#codec.tag ? this.#codec : builtIn.get(tag);
     const details = { tag };
     if (codec === undefined) {
@@ -81,7 +83,12 @@ export class ValueCodec {
     }
     let decoded: unknown;
     try {
-      decoded = codec.decode(isBorrowed && !copyingCodecs.has(codec) ? Buffer.from(value) : value);
+      if (codec === codecs.json) {
+        decoded = decodeJson(value, valueAt);
+      } else {
+        const bytes = valueAt === 0 ? value : value.subarray(valueAt);
+        decoded = codec.decode(isBorrowed && !copyingCodecs.has(codec) ? Buffer.from(bytes) : bytes);
+      }
     } catch (cause) {
       const message = `the codec cannot read a value with the tag ${tag}: ${String(cause)}`;
       throw new SkerryError('UNREADABLE', message, { cause, details });

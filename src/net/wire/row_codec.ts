@@ -56,6 +56,13 @@ export function decodeRow(row: Buffer): DecodedRow {
   };
 }
 
+/** Like decodeRow(), but saves the view: `value` is the whole row, and the value starts at `valueAt`. */
+export function decodeRowInPlace(row: Buffer): DecodedRow & { readonly valueAt: number } {
+  const valueAt = headerLength(row);
+  const revision = readU64(row, revisionOffset);
+  return { tag: row[1] ?? 0, revision, expiresAtMs: readExpiresAtMs(row), value: row, valueAt };
+}
+
 /** Why an entry was removed. */
 export type Cause = 'delete' | 'expire';
 
