@@ -3,16 +3,20 @@ import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ListeningServer } from './support/parts/snapshot_peer.js';
+import { pathToFileURL } from 'node:url';
+import { packageRoot } from '../src/base/package_root.js';
+import type { ListeningServer } from './support/parts/snapshot_peer.js';
 import type { SenderResponse, SenderRequest } from './support/parts/snapshot_sender_process.js';
+import { prepareCheckout } from './support/peers/revision_target.js';
 import { LoopAndMemory } from './support/process_meters.js';
-import type { Figures } from './support/report.js';
+import { type Figures, showSpread } from './support/report.js';
 import { workload } from './support/workload.js';
 
 const specs = {
   rounds: { kind: 'integer', about: 'snapshots', default: 5, min: 1, max: 1_000 },
   mib: { kind: 'integer', about: 'shard size in MiB', default: 256, min: 1, max: 65_536 },
   value: { kind: 'integer', about: 'bytes per value', default: 1_024, min: 1, max: 1_048_576 },
+  against: { kind: 'text', about: 'a git revision or a built checkout to compare with', default: '' },
 } as const;
 
 /**
@@ -22,20 +26,38 @@ const specs = {
  * bytes in chunks of the same size over a plain socket, and the receiver discards them. "blocked" is the
  * longest event loop delay in a round, and "memory" is the peak resident size.
  */
-export const run = workload('snapshot', specs, async ({ rounds, mib, value: valueBytes }, report) => {
-  const directory = mkdtempSync(join(tmpdir(), 'snapshot-'));
-  const server = await ListeningServer.start(join(directory, 'receiver'));
-  const child = fork(new URL('./support/parts/snapshot_sender_process.js', import.meta.url));
-  const send = createRequester(child);
-  const settings = { address: server.address, path: join(directory, 'sender'), mib, valueBytes };
-  await send({ kind: 'fill', settings });
-  await runRound(server, send); // warm up
+export const run = workload('snapshot', specs, async ({ rounds, mib, value: valueBytes, against }, report) => {
+  const name = `${mib} MiB in values of ${valueBytes} B`;
+  const pairs = [await startPair(name, packageRoot, mib, valueBytes)];
+  if (against !== '') pairs.push(await startPair(`${name}, baseline`, prepareCheckout(against), mib, valueBytes));
   for (let round = 0; round < rounds; round++) {
-    report.add(`${mib} MiB in values of ${valueBytes} B`, await runRound(server, send));
+    // Reverse the order in every other round, so that no build benefits from its position.
+    for (const pair of round % 2 === 0 ? pairs : pairs.toReversed()) report.add(pair.name, await pair.runRound());
   }
-  child.disconnect();
-  await server.close();
+  for (const pair of pairs) await pair.stop();
+  if (against === '') return;
+  const ratio = report.ratio(name, `${name}, baseline`, 'transfer and installation MiB/s');
+  report.summarize(`Transfer and installation: ${showSpread(ratio, 2)} times the rate of the baseline.`);
 });
+
+/** Starts and warms up a sender and a receiver from the built checkout at `root`. */
+async function startPair(name: string, root: string, mib: number, valueBytes: number) {
+  const parts = join(root, 'dist/bench/support/parts');
+  const peer = (await import(pathToFileURL(join(parts, 'snapshot_peer.js')).href)) as {
+    readonly ListeningServer: typeof ListeningServer;
+  };
+  const directory = mkdtempSync(join(tmpdir(), 'snapshot-'));
+  const server = await peer.ListeningServer.start(join(directory, 'receiver'));
+  const child = fork(join(parts, 'snapshot_sender_process.js'));
+  const send = createRequester(child);
+  await send({ kind: 'fill', settings: { address: server.address, path: join(directory, 'sender'), mib, valueBytes } });
+  await runRound(server, send);
+  const stop = (): Promise<void> => {
+    child.disconnect();
+    return server.close();
+  };
+  return { name, runRound: () => runRound(server, send), stop };
+}
 
 async function runRound(server: ListeningServer, send: Requester): Promise<Figures> {
   const raw = await measure(() => send({ kind: 'bare', port: server.barePort }));
@@ -46,6 +68,8 @@ async function runRound(server: ListeningServer, send: Requester): Promise<Figur
     await server.installed();
     return response;
   });
+  // Compactions of this engine would otherwise run during the next round.
+  await server.emptyEngine();
   const rate = snapshot.response.bytes / 2 ** 20 / (snapshot.wallMs / 1e3);
   return {
     'transfer and installation MiB/s': rate,

@@ -18,6 +18,15 @@ COPY package.json package-lock.json .npmrc ./
 # The development engine does not run under this Node.js.
 RUN npm ci --omit=dev --ignore-scripts && rm -rf node_modules/rocksdb
 
+# This image has a compiler and the headers of Node.js. On arm64 the script leaves an empty directory.
+FROM node:24-bookworm AS accelerator
+WORKDIR /app
+COPY --from=dependencies /app/node_modules ./node_modules
+COPY package.json ./
+COPY scripts/accelerator_compiler.js scripts/build_accelerator.js ./scripts/
+COPY src/storage/accelerator/addon.cc ./src/storage/accelerator/
+RUN node scripts/build_accelerator.js
+
 FROM node:24-bookworm-slim
 WORKDIR /app
 COPY --from=dependencies /app/node_modules ./node_modules
@@ -25,6 +34,7 @@ COPY --from=build /app/package.json /app/LICENSE ./
 COPY --from=build /app/bin ./bin
 COPY --from=build /app/proto ./proto
 COPY --from=build /app/dist ./dist
+COPY --from=accelerator /app/dist/native ./dist/native
 COPY --from=build /app/src/tools/dashboard ./src/tools/dashboard
 COPY --from=build /app/deploy/health_check.js ./deploy/health_check.js
 # Fails the build if the image has no RocksDB binding that loads.

@@ -82,3 +82,4 @@ for (const file of compiledProductFiles().filter((name) => name.endsWith('.d.ts'
   const edited = withoutPrivateMembers(declarations);
   if (edited !== declarations) writeFileSync(file, edited);
 }
+await import('./build_accelerator.js');

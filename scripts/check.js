@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { findToolchain, source as acceleratorSource } from './accelerator_compiler.js';
 
 const tsc = ['npm', 'run', '--silent', 'tsc', '--'];
 
@@ -48,6 +49,13 @@ async function checkAllButLint() {
   // These programs use system calls that only Linux has.
   if (process.platform === 'linux') {
     await check('C', ['cc', '-fsyntax-only', '-Wall', '-Wextra', '-Wpedantic', '-Werror', ...cSources]);
+  }
+  const { obstacle, compiler, flags } = findToolchain();
+  if (obstacle === undefined) {
+    const warnings = ['-Wall', '-Wextra', '-Wpedantic', '-Wconversion', '-Werror'];
+    await check('C++', [compiler, ...flags, '-fsyntax-only', ...warnings, acceleratorSource]);
+  } else {
+    console.log(`skipped          C++ of the accelerator: ${obstacle}`);
   }
   await check('protos', ['npx', 'buf', 'lint']);
   // The compiler reuses the results of the last build for the files that have not changed.

@@ -131,6 +131,8 @@ function makeServers(directory) {
     types,
     exports,
     bin,
+    // The package has the source of the accelerator, and no binary. The script never fails.
+    scripts: { postinstall: 'node scripts/build_accelerator.js' },
     dependencies,
     // Each production binding installs only on some platforms and versions of Node.js.
     optionalDependencies: bindings,

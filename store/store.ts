@@ -276,6 +276,7 @@ export class Store {
       quarantined: this.#reports.quarantined(),
       quarantinedCount: this.replicas.quarantinedCount,
       diskStalled,
+      accelerated: this.replicas.engine.isAccelerated,
       membersVersion: this.addresses.membersVersion,
       reportIntervalMs: this.#parts.reportIntervalMs,
       address: registration.address,

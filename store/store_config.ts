@@ -128,6 +128,7 @@ export const storeConfigSchema = z.object({
         .boolean()
         .default(false)
         .describe('compress the lower RocksDB levels (all levels with the harper binding)'),
+      accelerator: z.boolean().default(true).describe('use the native addon for snapshots and scans, if it was built'),
       backgroundJobs: integer
         .min(1)
         .max(64)

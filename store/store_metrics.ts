@@ -212,6 +212,7 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
     'Threads that read concurrently because the disk is slow.',
     () => engine.readerThreads,
   );
+  gauge('engine_accelerated', '1 if the engine uses the native accelerator.', () => Number(engine.isAccelerated));
   const cache = (): CacheStats => engine.cacheStats ?? noCache;
   counter('value_cache_hits_total', 'Values read from the in-process cache.', () => cache().hits);
   counter('value_cache_misses_total', 'Values read from the engine.', () => cache().misses);

@@ -8,7 +8,7 @@ import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
-import { openEngine, selectBinding } from '../src/storage/open_engine.js';
+import { openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
 import { forgetLostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js';
 import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/server/run_server.js';
@@ -145,6 +145,7 @@ export class StoreServer {
       recorded: directory.identity.engineBinding,
       record: (name) => directory.recordBinding(name),
     });
+    const accelerator = selectAccelerator(config.engine.accelerator, binding, logger);
     const runtime = this.#runtime;
     const port = new PortListener({ runtime, logger, tls: this.#tls?.accepting });
     this.#port = await port.listen(config.address);
@@ -160,7 +161,8 @@ export class StoreServer {
     const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
-    this.#engine = await openEngine({ ...config.engine, binding, path: directory.enginePath, onFatal: fatal }, logger);
+    const engineSettings = { ...config.engine, binding, accelerator, path: directory.enginePath, onFatal: fatal };
+    this.#engine = await openEngine(engineSettings, logger);
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });

@@ -150,7 +150,7 @@ function buildStoreDetail({ member, work }: PageContext, query: PageQuery): Stor
   return {
     store: buildStoreRow(work, store),
     version,
-    engine,
+    engine: work.view.report(storeId)?.accelerated === true ? `accelerated ${engine}` : engine,
     uptimeMs: activity?.uptimeMs ?? null,
     residentBytes: activity?.residentBytes ?? null,
     samples: selectSamples(work.history.stores.get(storeId), query),

@@ -60,6 +60,10 @@ export class CachedEngine implements Engine {
     return this.#inner.compactionStats;
   }
 
+  get isAccelerated(): boolean {
+    return this.#inner.isAccelerated;
+  }
+
   get cacheStats(): CacheStats {
     const hits = this.#hits;
     const misses = this.#misses;
@@ -190,10 +194,7 @@ export class CachedEngine implements Engine {
     return {
       write: (chunk) => loader.write(chunk),
       finish: () => loader.finish().finally(onDone),
-      close: () => {
-        onDone();
-        return loader.close();
-      },
+      close: () => loader.close().finally(onDone),
     };
   }
 

@@ -86,6 +86,34 @@ export class EmptySpans {
     this.#bound();
   }
 
+  /** Records that rows appeared anywhere in a range, without a put for each. */
+  noteIngested({ start, end }: RowRange): void {
+    for (const progress of this.pausedScans) rewindBefore(progress, start, end);
+    this.#spans = this.#spans.flatMap((span) =>
+      Buffer.compare(span.end, start) <= 0 || Buffer.compare(end, span.start) <= 0
+        ? [span]
+        : [
+            { ...span, end: start },
+            { ...span, start: end },
+          ].filter((part) => this.#isWorthKeeping(part)),
+    );
+    this.#bound();
+  }
+
+  /** Returns the first part of a range, in scan order, that has no span. `isLast` if no other follows. */
+  firstGap({ start, end }: RowRange, reverse: boolean): RowRange & { readonly isLast: boolean } {
+    if (reverse) {
+      const high = this.skipDown(end);
+      const low = this.#spans[countBelow(this.#spans, high, getStart) - 1]?.end ?? start;
+      return Buffer.compare(low, start) > 0
+        ? { start: low, end: high, isLast: false }
+        : { start, end: high, isLast: true };
+    }
+    const low = this.skipUp(start);
+    const high = this.#spans[countUpTo(this.#spans, low, getEnd)]?.start ?? end;
+    return Buffer.compare(high, end) < 0 ? { start: low, end: high, isLast: false } : { start: low, end, isLast: true };
+  }
+
   noteDelete(key: Buffer): void {
     if (--this.#untilCheckpoint > 0) return;
     // Sample at random intervals, so that a regular pattern of deletes cannot bias the sample.
@@ -189,6 +217,15 @@ function rewind(progress: ScanProgress, key: Buffer): void {
   const [start, end] = reverse ? [next, from] : [from, next];
   if (Buffer.compare(key, start) < 0 || Buffer.compare(key, end) >= 0) return;
   progress.next = reverse ? keyAfter(key) : Buffer.from(key);
+}
+
+/** Like rewind(), for rows anywhere in [start, end). */
+function rewindBefore(progress: ScanProgress, start: Buffer, end: Buffer): void {
+  const { reverse, from, next } = progress;
+  const [low, high] = reverse ? [next, from] : [from, next];
+  if (Buffer.compare(end, low) <= 0 || Buffer.compare(start, high) >= 0) return;
+  if (reverse) progress.next = Buffer.compare(end, from) < 0 ? end : from;
+  else progress.next = Buffer.compare(start, from) > 0 ? start : from;
 }
 
 /** The approximate cost of creating an iterator. A span that is scanned faster is not worth skipping. */

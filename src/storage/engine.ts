@@ -18,6 +18,8 @@ import type { RowRange } from './keys.js';
 export interface Engine {
   /** False once the engine has failed or close() was called. */
   readonly usable: boolean;
+  /** True if the engine uses the native accelerator (accelerator/accelerator.ts). */
+  readonly isAccelerated: boolean;
   /** Statistics of the value cache, or null if this engine has none. */
   readonly cacheStats: CacheStats | null;
   /** The state of compaction as of the last diskBytes(). */
@@ -212,16 +214,22 @@ export interface LoadTarget extends RowRange {
   readonly prefix: Buffer;
   /** The required length of the rows' keys. By default, any length is accepted. */
   readonly keyBytes?: number | undefined;
+  /**
+   * True if the keys ascend and have any length. The engine may then reject rows that are out of order, and
+   * may ingest them as files, so that they become visible as late as finish(). At most one target is sorted.
+   */
+  readonly isSorted?: boolean | undefined;
 }
 
 /**
- * Bulk-loads rows into the engine. Each write() is ordered with the engine's other calls and is visible when
- * it resolves. Loading is not atomic: until finish() and a sync(), a crash may leave any part of the rows.
+ * Bulk-loads rows into the engine. Except for the rows of a sorted target, each write() is ordered with the
+ * engine's other calls and is visible when it resolves. Loading is not atomic: until finish() and a sync(), a
+ * crash may leave any part of the rows.
  */
 export interface EngineLoader {
   /**
    * Loads the next chunk, which may end mid-row. Malformed data rejects with a non-fatal `corruption` error
-   * and closes the loader.
+   * and closes the loader. The caller may reuse the chunk as soon as the call returns.
    */
   write(chunk: Buffer): Promise<void>;
   /**
@@ -229,7 +237,7 @@ export interface EngineLoader {
    * missing or wrong.
    */
   finish(): Promise<number>;
-  /** Aborts the load. Rows that were already written remain. */
+  /** Aborts the load. Rows that were already written remain, and none appears once it has resolved. */
   close(): Promise<void>;
 }
 

@@ -69,6 +69,21 @@ export const readerYoungHeapMb = 4;
 /** The view reads that may occupy libuv's pool. The Raft log needs the rest of its four threads. */
 export const pooledViewReadsMax = 2;
 
+/** The unit in which the accelerator reads table files, for views and pages of readAheadRowsMin rows. */
+export const acceleratedReadAheadBytes = 256 * 1024;
+export const readAheadRowsMin = 256;
+/** A load ingests only the rows after this many bytes. A smaller load is not worth a file and its syncs. */
+export const ingestAfterBytes = 4 * 1024 * 1024;
+/** The size of an ingested file. It matches the files that compactions write. */
+export const ingestedFileBytes = 64 * 1024 * 1024;
+/** An incoming table file goes to the disk in steps of this size, so that its final sync is short. */
+export const tableWritebackBytes = 1024 * 1024;
+/** Ingestion waits while level 0 has this many files. RocksDB compacts it at 4, and slows writes at 20. */
+export const ingestLevel0FilesMax = 8;
+export const ingestPollMs = 50;
+/** The longest such wait for one file. Compactions that have failed would otherwise block a load forever. */
+export const ingestWaitMsMax = 10_000;
+
 /** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
 export const harperDeleteSliceKeys = 512;
 /** Ranges that the harper binding deletes in the background. Above this, a write waits until one is done. */

@@ -249,9 +249,9 @@ export class RowSlabs {
     return true;
   }
 
-  /** Allocates a part. A large part gets its own buffer, which can be transferred and is not reused. */
-  begin(bytes: number): SlabPart {
-    if (bytes > this.#slabBytes / 4) return createPart(createSlab(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
+  /** Allocates a part. One above `reusedBytesMax` gets its own buffer, which can be transferred. */
+  begin(bytes: number, reusedBytesMax = this.#slabBytes / 4): SlabPart {
+    if (bytes > reusedBytesMax) return createPart(createSlab(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
     if (this.#used + bytes > this.#slabBytes) {
       const full = this.#slab;
       this.#slab = this.#free.pop() ?? this.#newSlab();

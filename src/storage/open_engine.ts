@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { z } from 'zod';
 import type { Logger } from '../base/logger.js';
+import { loadAddon } from './accelerator/addon.js';
 import { CachedEngine } from './cached_engine.js';
 import { loadDevBinding, openRocksdbDevEngine } from './dev/rocksdb_dev_engine.js';
 import { type Engine, EngineError } from './engine.js';
@@ -87,6 +88,18 @@ function loadsDevBinding(): Promise<boolean> {
   );
 }
 
+/** Returns whether the engine can use the accelerator, and logs why not. selectBinding() must precede it. */
+export function selectAccelerator(isWanted: boolean, binding: BindingName | null, logger: Logger): boolean {
+  let reason = 'engine.accelerator is false';
+  if (isWanted) {
+    const addon = binding === 'nxtedition' ? loadAddon() : 'it needs the nxtedition binding';
+    if (typeof addon !== 'string') return true;
+    reason = addon;
+  }
+  logger.info({ reason }, 'running without the accelerator');
+  return false;
+}
+
 interface EngineSettings extends Omit<RocksdbEngineOptions, 'binding'> {
   /** The result of selectBinding(). */
   readonly binding: BindingName | null;
@@ -102,7 +115,7 @@ export async function openEngine(settings: EngineSettings, logger: Logger): Prom
     logger.warn({}, 'this engine is for development only: a full or failing disk can lose acknowledged writes');
     engine = await openRocksdbDevEngine(options);
   } else {
-    logger.info({ binding }, 'opening RocksDB');
+    logger.info({ binding, accelerator: options.accelerator ?? false }, 'opening RocksDB');
     engine = await openRocksdbEngine({ ...options, binding });
   }
   return valueCacheBytes === 0 ? engine : new CachedEngine(engine, valueCacheBytes);

@@ -18,7 +18,7 @@ import { packedRowBytesMax } from './limits.js';
 export const endTag = 3;
 
 /** The size of a row's header. */
-const headBytes = 9;
+export const headBytes = 9;
 const countBytes = 8;
 
 /** Creates the error for malformed packed rows, or for rows outside their ranges. */
@@ -61,7 +61,7 @@ export function packedEnd(rows: number): Buffer {
 /** Receives the row at `at`, whose key and value follow its header. It may overwrite the row's bytes. */
 type RowHandler = (tag: number, bytes: Buffer, at: number, keyLength: number, valueLength: number) => void;
 
-/** Parses rows from chunks that may be split at any byte. It buffers at most one incomplete row. */
+/** Parses rows from chunks that may be split at any byte. It copies an incomplete row, and keeps no chunk. */
 export class RowUnpacker {
   readonly #take: RowHandler;
   /** The bytes of an incomplete row so far. `neededBytes` is the size of its header or of the whole row. */
@@ -84,7 +84,7 @@ export class RowUnpacker {
       this.#row(chunk, at);
       at += length;
     }
-    if (at < chunk.length) this.#begin(chunk.subarray(at));
+    if (at < chunk.length) this.#begin(Buffer.from(chunk.subarray(at)));
   }
 
   /**
@@ -107,7 +107,7 @@ export class RowUnpacker {
     let at = 0;
     while (at < chunk.length && this.#partialBytes > 0) {
       const part = chunk.subarray(at, at + this.#neededBytes - this.#partialBytes);
-      this.#partial.push(part);
+      this.#partial.push(Buffer.from(part));
       this.#partialBytes += part.length;
       at += part.length;
       if (this.#partialBytes < this.#neededBytes) continue;
@@ -148,11 +148,16 @@ function rowBytes(bytes: Buffer, at: number): number {
 
 /** Returns a parser that adds each row's target prefix and validates its key. It modifies the chunks. */
 export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, value: Buffer) => void): RowUnpacker {
+  return new RowUnpacker(rowWriter(targets, put));
+}
+
+/** Returns the row handler of rowLoader(). */
+export function rowWriter(targets: readonly LoadTarget[], put: (key: Buffer, value: Buffer) => void): RowHandler {
   const byTag = new Map(targets.map((target) => [target.tag, target]));
   for (const { prefix, tag } of targets) {
     assert(prefix.length <= headBytes && tag !== endTag, 'the load target is valid');
   }
-  return new RowUnpacker((tag, bytes, at, keyLength, valueLength) => {
+  return (tag, bytes, at, keyLength, valueLength) => {
     const target = byTag.get(tag);
     if (target === undefined) throw malformedRowsError('a packed row has an unknown tag');
     const { prefix, start, end } = target;
@@ -165,7 +170,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
       throw malformedRowsError('a packed row lies outside of its range');
     }
     put(key, bytes.subarray(keyAt + keyLength, keyAt + keyLength + valueLength));
-  });
+  };
 }
 
 /** Splits a page of packed rows into chunks of equal size, each at most `chunkBytes`. */

@@ -199,8 +199,8 @@ export class SizeMap {
     else if (this.#shouldSample()) this.#findBucket(key).deletedKeys += sizeSampleStride;
   }
 
-  /** Records that [start, end) was deleted. An empty `end` means unbounded. */
-  noteRange(start: Buffer, end: Buffer): void {
+  /** Records that [start, end) was deleted, or was loaded with `content`. An empty `end` means unbounded. */
+  noteRange(start: Buffer, end: Buffer, content = { keys: 0, bytes: 0 }): void {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return;
     // Enforce the bucket limit here too, because estimate() may never be called.
     if (this.#buckets.length >= sizeBucketsMax) this.#coarsen();
@@ -208,7 +208,8 @@ export class SizeMap {
     if (first >= last) return;
     this.#writes++;
     const { start: from } = must(this.#buckets[first], 'a bucket');
-    this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), writesAtCount: this.#writes });
+    const exact = { keys: content.keys, bytes: content.bytes, writesAtCount: this.#writes };
+    this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), ...exact });
   }
 
   estimate(start: Buffer, end: Buffer, thorough = false): RangeSize {

@@ -21,18 +21,19 @@ export abstract class UncachedEngine {
   readonly cacheStats = null;
   compactionStats: CompactionStats = { debtBytes: 0, level0Files: 0 };
   readerThreads = 0;
+  readonly isAccelerated: boolean = false;
   writeBacklogBytes = 0;
   /** The first fatal failure: every later call is rejected with it (INV-24). */
   protected failure: EngineError | null = null;
   protected closing: Promise<void> | null = null;
-  readonly #slabs: RowSlabs;
+  protected readonly slabs: RowSlabs;
   readonly #onFatal: (error: Error) => void;
 
   /**
    * `slabBytes` and `isShared` are passed to RowSlabs. `onFatal` is called once, with the first fatal error.
    */
   constructor(slabBytes: number, isShared: boolean, onFatal: (error: Error) => void) {
-    this.#slabs = new RowSlabs(slabBytes, isShared);
+    this.slabs = new RowSlabs(slabBytes, isShared);
     this.#onFatal = onFatal;
   }
 
@@ -41,7 +42,7 @@ export abstract class UncachedEngine {
   }
 
   newBatch(): EngineBatch {
-    return new OpBatch(this.#slabs);
+    return new OpBatch(this.slabs);
   }
 
   /** Without a cache, reads cannot see a held batch, so it must be written immediately. */

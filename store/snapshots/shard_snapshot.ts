@@ -52,7 +52,7 @@ export function snapshotTargets(shard: Shard): readonly LoadTarget[] {
   const [values, locks] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
   return [
     { tag: RowTag.session, prefix: sessions.start, ...sessions, keyBytes: 8 },
-    { tag: RowTag.data, prefix, ...values },
+    { tag: RowTag.data, prefix, ...values, isSorted: true },
     { tag: RowTag.locks, prefix: lockKey(prefix), ...locks },
   ];
 }
@@ -139,7 +139,7 @@ interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' 
  * Installs a staged snapshot (INV-26) and returns its tables. Each step is durable before the next begins:
  *
  * 1. One batch writes an INSTALLING record with the staged file's name and drops the old rows.
- * 2. The engine loads the new rows in bounded batches, and their TTL index is rebuilt.
+ * 2. The engine loads the new rows in bounded batches or as files, and their TTL index is rebuilt.
  * 3. A NORMAL record with the snapshot's position is written.
  *
  * A crash before step 1 leaves the old state, and a crash after step 3 leaves the new one. In between, the
@@ -164,7 +164,7 @@ export async function installShardSnapshot(
   startBatch.put(replicaKey(shard.shardId), encodeReplicaRecord(installing));
   await engine.write(startBatch);
   await engine.sync();
-  const tables = await loading(() => loadSnapshotRows(engine, shard, staged.read()));
+  const tables = await loading(() => loadSnapshotRows(engine, shard, staged.read(true)));
   if (tables.sessions.get(headerRowId)?.mayExpire === true) await rebuildTtlIndex(engine, ttlIndex, shard);
   await engine.sync();
   const done = engine.newBatch();

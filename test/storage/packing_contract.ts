@@ -3,6 +3,16 @@ import type { EngineView, PackedPage } from '../../src/storage/engine.js';
 import { openLoadersMax } from '../../src/storage/limits.js';
 import { packedEnd } from '../../src/storage/packed_rows.js';
 import { bytes, type Define, get, put, rejectsWith, scan } from './contract_support.js';
+import {
+  chunksOf,
+  countSortedRows,
+  ingestedRows,
+  packedRow,
+  sortedKey,
+  sortedRows,
+  sortedTarget,
+  sortedValue,
+} from './sorted_rows.js';
 
 /** Tests packing rows from an engine and loading them into one. */
 export function testPacking(test: Define): void {
@@ -89,6 +99,57 @@ export function testPacking(test: Define): void {
     batch.deleteRange(target.start, target.end);
     await f.engine.write(batch);
     t.strictSame(await get(f.engine, 'a/k', 'b/k'), ['v', null]);
+  });
+
+  test('a large sorted load replaces deleted rows, and only earlier views miss it', async (t, { engine }) => {
+    const count = ingestedRows(1_000);
+    const old = engine.newBatch();
+    for (let i = 0; i < 2 * count; i += 2) old.put(sortedKey(i), bytes('old'));
+    await engine.write(old);
+    const withOld = await engine.openView();
+    const deletion = engine.newBatch();
+    deletion.deleteRange(sortedTarget.start, sortedTarget.end);
+    await engine.write(deletion);
+    const empty = await engine.openView();
+    const last = sortedKey(count - 1);
+    // These reads leave the range in the value cache and in the empty spans.
+    t.strictSame(await engine.getMany([last]), [null]);
+    t.equal((await scan(engine, sortedTarget)).rows.length, 0);
+
+    const loader = await engine.openLoader([source, sortedTarget]);
+    const rows = [packedRow(source.tag, 'before', 'x'), ...sortedRows(count, 7), packedRow(source.tag, 'after', 'y')];
+    for (const chunk of chunksOf(rows)) void loader.write(chunk);
+    t.strictSame(await get(engine, 'a/before', 'a/after'), ['x', 'y']);
+    await engine.getMany([last]);
+    t.equal(await loader.finish(), count + 2);
+
+    t.strictSame(await engine.getMany([last]), [sortedValue(count - 1, 7)]);
+    const later = await engine.openView();
+    t.equal(await countSortedRows(engine, 7), count);
+    t.equal(await countSortedRows(later, 7), count);
+    t.equal((await scan(engine, { ...sortedTarget, reverse: true })).rows.length, count);
+    t.equal((await scan(empty, sortedTarget)).rows.length, 0);
+    t.equal((await scan(withOld, sortedTarget)).rows.filter(({ value }) => value.length === 3).length, count);
+    for (const view of [withOld, empty, later]) await view.close();
+    let size = await engine.approximateSize(sortedTarget.start, sortedTarget.end);
+    for (let i = 0; i < 30; i++) size = await engine.approximateSize(sortedTarget.start, sortedTarget.end);
+    t.ok(Math.abs(size.keys - count) < count / 10, `${size.keys} keys are estimated, of ${count}`);
+  });
+
+  test('a large sorted load rejects a late row outside its range, and a missing count', async (t, { engine }) => {
+    const rows = sortedRows(ingestedRows(300), 1);
+    const target = { ...sortedTarget, end: sortedKey(rows.length - 1) };
+    const loader = await engine.openLoader([target]);
+    const writes = chunksOf(rows).map((chunk) => loader.write(chunk));
+    await rejectsWith(t, Promise.all(writes), 'corruption');
+    await loader.close();
+    t.strictSame(await engine.getMany([target.end]), [null]);
+    const deletion = engine.newBatch();
+    deletion.deleteRange(target.start, target.end);
+    await engine.write(deletion);
+    const truncated = await engine.openLoader([sortedTarget]);
+    await truncated.write(Buffer.concat(rows));
+    await rejectsWith(t, truncated.finish(), 'corruption');
   });
 
   test('above openLoadersMax, a loader is rejected until another is finished or closed', async (t, f) => {

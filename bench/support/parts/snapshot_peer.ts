@@ -3,7 +3,10 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { must } from '../../../src/base/assert.js';
+import { silentLogger } from '../../../src/base/logger.js';
 import type { Engine } from '../../../src/storage/engine.js';
+import { selectAccelerator } from '../../../src/storage/open_engine.js';
+import { loadBinding } from '../../../src/storage/rocksdb/load_binding.js';
 import { openRocksdbEngine } from '../../../src/storage/rocksdb/rocksdb_engine.js';
 import { ReplicaRole, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
 import type { StagedSnapshot } from '../../../src/consensus/host/host.js';
@@ -30,8 +33,12 @@ function fail(error: Error): never {
   throw error;
 }
 
-export function openEngine(path: string): Promise<Engine> {
-  return openRocksdbEngine({ path, onFatal: fail });
+/** Uses the accelerator as a store would, unless the variable of its setting is `false`. */
+export async function openEngine(path: string): Promise<Engine> {
+  const { name: binding } = await loadBinding();
+  const isWanted = process.env['SKERRY_STORE_ENGINE_ACCELERATOR'] !== 'false';
+  const accelerator = selectAccelerator(isWanted, binding, silentLogger);
+  return openRocksdbEngine({ path, binding, accelerator, onFatal: fail });
 }
 
 /** The receiver, which stages and installs incoming snapshots as a store does. */

@@ -229,7 +229,8 @@ export interface StateSnapshot {
  */
 export interface StagedSnapshot {
   readonly path: string;
-  read(): AsyncIterable<Buffer>;
+  /** With `isBorrowed`, each chunk is valid only until the next one is requested. */
+  read(isBorrowed?: boolean): AsyncIterable<Buffer>;
 }
 
 /** A fully staged snapshot, with the MsgSnap that lets the core decide whether to install it. */

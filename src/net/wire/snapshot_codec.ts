@@ -41,7 +41,7 @@ export function encodeSnapshotFrame(frame: SnapshotFrame): Buffer {
     case 'head':
       return encodeHead(frame);
     case 'chunk':
-      return encodeChunk(frame);
+      return Buffer.concat([encodeChunkHeader(frame), frame.data]);
     case 'end':
       return oneField(endTag, encodeGenerated<SnapshotEnd>(SnapshotEnd, frame));
     case 'ack':
@@ -130,13 +130,14 @@ const chunkSequenceTag = (1 << 3) | 0;
 const chunkCrcTag = (2 << 3) | 0;
 const chunkDataTag = (3 << 3) | 2;
 
-function encodeChunk({ sequence, crc32, data }: FrameOf<'chunk'>): Buffer {
+/** Encodes a chunk's frame up to its data, which the caller appends. */
+export function encodeChunkHeader({ sequence, crc32, data }: FrameOf<'chunk'>): Buffer {
   const size = numberFieldSize(sequence) + numberFieldSize(crc32) + plainBytesFieldSize(data);
-  const writer = new Writer(bytesFieldSize(size));
+  const writer = new Writer(bytesFieldSize(size) - data.length);
   writer.messageHeader(chunkTag, size);
   writer.numberField(chunkSequenceTag, sequence);
   writer.numberField(chunkCrcTag, crc32);
-  writer.plainBytesField(chunkDataTag, data);
+  if (data.length > 0) writer.messageHeader(chunkDataTag, data.length);
   return writer.finish();
 }
 

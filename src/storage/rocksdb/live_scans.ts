@@ -9,7 +9,7 @@ import { ReadLatency } from './read_latency.js';
 import { formatPage, fromKeyName, type PageFormat, type ReaderResult, toKeyName } from './reader_jobs.js';
 import type { ReaderPool, ReaderTask } from './reader_pool.js';
 import type { CursorOptions, Database, RowCursor } from './rocksdb_binding.js';
-import type { StorageReply } from './rocksdb_protocol.js';
+import { type StorageReply, toEncodedReply } from './rocksdb_protocol.js';
 import { RangeReader } from './rocksdb_reader.js';
 
 export interface ScanResult {
@@ -35,7 +35,7 @@ interface PendingScan extends RowRange {
   isTorn: boolean;
 }
 
-type ScanDatabase = Pick<Database, 'openCursor' | 'hidesRows'>;
+type ScanDatabase = Pick<Database, 'openCursor' | 'hidesRows' | 'accelerator'>;
 
 /**
  * Serves scans of the live data: on the storage thread while seeks are fast, and otherwise in reader threads.
@@ -162,8 +162,28 @@ export class LiveScans {
     const { reverse } = scan.request.options;
     const from = reverse ? scan.end : scan.start;
     const progress = { reverse, from, next: from };
-    if (this.#paused.length === 0) this.#continue(scan, progress);
-    else this.#pause(scan, progress);
+    if (this.#paused.length > 0) {
+      this.#pause(scan, progress);
+      return;
+    }
+    const result = this.#readAccelerated(scan.request);
+    if (result === null) this.#continue(scan, progress);
+    else this.#finish(scan, result);
+  }
+
+  /** Returns null if the page is not one that the accelerator reads. */
+  #readAccelerated({ options, format }: ScanRequest): ScanResult | Error | null {
+    if (format.kind !== 'encoded') return null;
+    try {
+      const page =
+        this.#db.accelerator?.encodePage({ ...options, userKeyAt: format.userKeyAt }, this.#emptySpans) ?? null;
+      if (page === null) return null;
+      if (page.last !== null) this.#latency.record(page.seekMs, 1);
+      return { reply: toEncodedReply(page), last: page.more ? page.last : null };
+    } catch (error) {
+      if (error instanceof AssertionError) throw error;
+      return toError(error);
+    }
   }
 
   #continue(scan: PendingScan, progress: ScanProgress): void {

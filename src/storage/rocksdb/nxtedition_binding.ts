@@ -1,12 +1,15 @@
 import { existsSync } from 'node:fs';
 import { assert } from '../../base/assert.js';
-import { errorMessage, hasCode } from '../../base/thrown.js';
+import { loadAddon } from '../accelerator/addon.js';
+import { NativeAccelerator } from '../accelerator/native_accelerator.js';
 import { callAsync } from '../call_async.js';
 import { directoryBytes } from '../directory_space.js';
+import { EngineError } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import { infoLogCheckMs, pooledViewReadsMax, tableBytesPerCacheByteMax } from '../limits.js';
 import { readCompactionState } from './compaction_state.js';
 import { trimInfoLogs } from './info_log.js';
+import { rethrow, translateErrors } from './nxtedition_errors.js';
 import { flushByFilling } from './nxtedition_flush.js';
 import type { NativeBatch, NativeDatabase, NativeIterator, NxteditionModule } from './nxtedition_module.js';
 import {
@@ -15,7 +18,6 @@ import {
   type CursorRows,
   type Database,
   type DatabaseBatch,
-  DatabaseError,
   type RocksdbBinding,
   type RowCursor,
   type ViewCursor,
@@ -51,7 +53,12 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
       await callAsync((done) => native.db_open(db, options, done))
         .catch(rethrow)
         .finally(trimLogs);
-      return new NxteditionDatabase(native, db, setInterval(trimLogs, infoLogCheckMs).unref());
+      return new NxteditionDatabase(
+        native,
+        db,
+        setInterval(trimLogs, infoLogCheckMs).unref(),
+        settings.accelerator === true,
+      );
     },
     attach: (handle) => {
       assert(typeof handle === 'bigint', 'the handle is from this binding');
@@ -62,6 +69,7 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
 }
 
 class NxteditionDatabase implements Database {
+  readonly accelerator: NativeAccelerator | undefined;
   readonly #native: NxteditionModule;
   readonly #db: NativeDatabase;
   /** Only the thread that opened the database has one. */
@@ -70,10 +78,19 @@ class NxteditionDatabase implements Database {
   #pooledReads = 0;
   readonly #waitingReads: (() => void)[] = [];
 
-  constructor(native: NxteditionModule, db: NativeDatabase, logTimer: NodeJS.Timeout | undefined) {
+  constructor(
+    native: NxteditionModule,
+    db: NativeDatabase,
+    logTimer: NodeJS.Timeout | undefined,
+    isAccelerated = false,
+  ) {
     this.#logTimer = logTimer;
     this.#native = native;
     this.#db = db;
+    if (!isAccelerated) return;
+    const addon = loadAddon();
+    if (typeof addon === 'string') throw new EngineError('unsupported', `cannot use the accelerator: ${addon}`);
+    this.accelerator = new NativeAccelerator(addon, db);
   }
 
   get handle(): bigint {
@@ -142,6 +159,7 @@ class NxteditionDatabase implements Database {
 
   close(): Promise<void> {
     clearInterval(this.#logTimer);
+    this.accelerator?.close();
     return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
   }
 
@@ -189,19 +207,4 @@ class NxteditionBatch implements DatabaseBatch {
     translateErrors(() => this.#native.batch_write(this.#db, this.#batch, sync ? { sync } : null));
     this.clear();
   }
-}
-
-function translateErrors<T>(call: () => T): T {
-  try {
-    return call();
-  } catch (error) {
-    return rethrow(error);
-  }
-}
-
-/** The package derives an error's `code` from the RocksDB status. */
-function rethrow(cause: unknown): never {
-  if (hasCode(cause, 'LEVEL_LOCKED')) throw new DatabaseError('locked', errorMessage(cause), { cause });
-  if (hasCode(cause, 'LEVEL_CORRUPTION')) throw new DatabaseError('corruption', errorMessage(cause), { cause });
-  throw cause;
 }

@@ -1,3 +1,4 @@
+import type { Accelerator } from '../accelerator/accelerator.js';
 import { type CompactionStats, EngineError, type EngineErrorCode } from '../engine.js';
 import type { RowRange } from '../keys.js';
 
@@ -23,6 +24,8 @@ export interface DatabaseReader {
 }
 
 export interface Database extends DatabaseReader {
+  /** Present if the settings asked for it, and the binding supports it. */
+  readonly accelerator?: Accelerator | undefined;
   readonly handle: DatabaseHandle;
   /** True if the range has deleted rows that only this thread knows to skip. */
   hidesRows(range: RowRange): boolean;
@@ -102,6 +105,8 @@ export interface StorageSettings {
   readonly compression?: boolean;
   /** Threads for flushes and compactions. Default 2. */
   readonly backgroundJobs?: number;
+  /** Uses the accelerator, which must be available (selectAccelerator). Default false. */
+  readonly accelerator?: boolean | undefined;
 }
 
 const cacheBytesMax = 0xffffffff;

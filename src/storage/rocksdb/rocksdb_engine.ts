@@ -56,9 +56,19 @@ export interface RocksdbEngineOptions extends StorageSettings {
 
 /** Rejects with EngineError `locked`, `corruption`, `unsupported` or `io`. */
 export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<Engine> {
-  const { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs, alwaysUsesReaders } = options;
+  const { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs, alwaysUsesReaders, accelerator } =
+    options;
   const worker = new Worker(new URL('./storage_thread.js', import.meta.url), {
-    workerData: { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs, alwaysUsesReaders },
+    workerData: {
+      binding,
+      path,
+      cacheBytes,
+      writeBufferBytes,
+      compression,
+      backgroundJobs,
+      alwaysUsesReaders,
+      accelerator,
+    },
     name: 'skerry-storage',
   });
   await waitUntilOpen(worker, path);
@@ -102,6 +112,7 @@ const emptyBuffer = Buffer.alloc(0);
  * messagesInFlightMax in flight.
  */
 class RocksdbEngine extends UncachedEngine implements Engine {
+  override readonly isAccelerated: boolean;
   readonly #worker: Worker;
   readonly #options: RocksdbEngineOptions;
   #out: { readonly request: StorageRequest; readonly bytes: number }[] = [];
@@ -118,6 +129,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     super(rowSlabBytes, true, (error) => options.onFatal(error));
     this.#worker = worker;
     this.#options = options;
+    this.isAccelerated = options.accelerator === true;
     worker.on('message', ({ replies, isHandled, readerThreads }: Replies) => {
       this.readerThreads = readerThreads;
       for (const reply of replies) this.#handleReply(reply);
@@ -182,12 +194,12 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
-    const call = { kind: 'openLoader', targets: targets.map(({ tag, keyBytes }) => ({ tag, keyBytes })) } as const;
+    const kinds = targets.map(({ tag, keyBytes, isSorted }) => ({ tag, keyBytes, isSorted }));
+    const call = { kind: 'openLoader', targets: kinds } as const;
     const bounds = targets.flatMap(({ prefix, start, end }) => [prefix, start, end]);
     const loader = await this.#request(call, bounds, ({ id }) => id);
     return {
-      write: (chunk) =>
-        this.#request({ kind: 'load', loader }, [chunk], noop, { writeBytes: chunk.length, isRead: false }),
+      write: (chunk) => this.#load(loader, chunk),
       finish: () => this.#request({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
       close: () => this.#release({ kind: 'closeLoader', loader }),
     };
@@ -229,6 +241,16 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     });
     await Promise.race([closed, exited]);
     await exited;
+  }
+
+  /** The chunk travels in a slab, because new memory for each would cause full garbage collections. */
+  #load(loader: number, chunk: Buffer): Promise<void> {
+    const part = this.slabs.begin(chunk.length, rowSlabBytes);
+    const { slab, start, end } = part;
+    slab.bytes.set(chunk, start);
+    const call = { kind: 'load', loader, parts: [{ memory: slab.bytes.buffer, start, end }] } as const;
+    const loaded = this.#request(call, null, noop, { writeBytes: chunk.length, isRead: false });
+    return loaded.finally(() => this.slabs.release([part]));
   }
 
   #scanView(view: number, options: RangeScan): Promise<RangePage> {

@@ -23,12 +23,19 @@ export interface StorageRequest {
   readonly packed?: ArrayBufferLike;
 }
 
+/** A range of a slab (op_batch.ts). */
+export interface MemoryPart {
+  readonly memory: ArrayBufferLike;
+  readonly start: number;
+  readonly end: number;
+}
+
 export type StorageCall =
   /** Refers to the operations in the slabs where their batch packed them (op_batch.ts). */
   | {
       readonly kind: 'write';
       readonly hasRanges: boolean;
-      readonly parts: readonly { readonly memory: ArrayBufferLike; readonly start: number; readonly end: number }[];
+      readonly parts: readonly MemoryPart[];
     }
   /** Sends the keys and returns the values. */
   | { readonly kind: 'getMany'; readonly bytesMax: number }
@@ -43,9 +50,9 @@ export type StorageCall =
   /** Sends start and end, and returns numbers [bytes, keys, complete]. */
   | { readonly kind: 'size'; readonly thorough: boolean }
   /** Sends the prefix, start and end of each target. The request's id becomes the loader's id. */
-  | { readonly kind: 'openLoader'; readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes'>[] }
-  /** Sends one chunk. */
-  | { readonly kind: 'load'; readonly loader: number }
+  | { readonly kind: 'openLoader'; readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes' | 'isSorted'>[] }
+  /** Refers to one chunk, whose memory is reused after the reply. */
+  | { readonly kind: 'load'; readonly loader: number; readonly parts: readonly [MemoryPart] }
   /** Returns numbers [rows]. */
   | { readonly kind: 'finishLoader'; readonly loader: number }
   | { readonly kind: 'closeLoader'; readonly loader: number }
@@ -137,7 +144,7 @@ export function transferList(messages: readonly (StorageRequest | StorageReply)[
   const all: ArrayBuffer[] = [];
   for (const message of messages) {
     if (message.packed instanceof ArrayBuffer) all.push(message.packed);
-    if (!('call' in message) || message.call.kind !== 'write') continue;
+    if (!('call' in message) || !('parts' in message.call)) continue;
     for (const { memory } of message.call.parts) if (memory instanceof ArrayBuffer) all.push(memory);
   }
   return all;

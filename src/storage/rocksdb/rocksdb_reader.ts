@@ -1,7 +1,8 @@
 import { AssertionError } from '../../base/assert.js';
 import { isBelow, keyAfter } from '../../model/encoded_key.js';
+import type { PackingView } from '../accelerator/accelerator.js';
 import type { EmptySpans } from '../empty_spans.js';
-import type { RangePage, RangeScan, Row } from '../engine.js';
+import type { PackOptions, RangePage, RangeScan, Row } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
 import {
   readBytesPerMs,
@@ -19,6 +20,7 @@ import {
 import { measure, PageRows } from '../scan_options.js';
 import type { CountedSlice, SizeSource } from '../size_map.js';
 import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
+import { packPage, type StorageReply } from './rocksdb_protocol.js';
 
 const emptyBuffer = Buffer.alloc(0);
 const noop = (): void => undefined;
@@ -182,6 +184,7 @@ interface Slice extends CursorRows, RowRange {
  */
 export class RocksdbView {
   readonly #cursor: ViewCursor;
+  readonly #packer: PackingView | undefined;
   /** The empty spans as of the view's creation. */
   readonly #emptySpans: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
@@ -193,10 +196,23 @@ export class RocksdbView {
   constructor(db: Database, emptySpans: EmptySpans) {
     this.#emptySpans = emptySpans.copy();
     this.#cursor = db.openView(viewSliceBytes);
+    this.#packer = db.accelerator?.openView();
   }
 
   scan(options: RangeScan): Promise<RangePage> {
-    const page = this.#last.then(() => this.#page(options));
+    return this.#inOrder(() => this.#page(options));
+  }
+
+  /** Returns the result of packPage(). */
+  pack(options: Omit<PackOptions, 'chunkBytes'>): Promise<Omit<StorageReply, 'id'>> {
+    const packer = this.#packer;
+    if (packer === undefined) return this.scan({ ...options, reverse: false }).then((page) => packPage(page, options));
+    const { start, end } = rowBounds(options.start, options.end);
+    return this.#inOrder(() => packer.pack({ ...options, start: this.#emptySpans.skipUp(start), end }));
+  }
+
+  #inOrder<Page>(read: () => Promise<Page>): Promise<Page> {
+    const page = this.#last.then(read);
     // The next page waits for this one, but a failure rejects only its own call.
     this.#last = page.then(noop, noop);
     return page;
@@ -207,6 +223,7 @@ export class RocksdbView {
     await this.#last;
     await this.#discardAhead();
     this.#cursor.close();
+    this.#packer?.close();
   }
 
   /** Waits until the cursor is idle. A failure is ignored, because no page needs those rows. */

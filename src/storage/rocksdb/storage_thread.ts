@@ -2,9 +2,11 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
+import { type IngestedRange, IngestingLoader } from '../accelerator/ingesting_loader.js';
+import { removeAbandonedTables, TableFiles } from '../accelerator/table_files.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
 import { EmptySpans } from '../empty_spans.js';
-import { EngineError, type RangePage, type RangeScan, type RangeSize } from '../engine.js';
+import { EngineError, type RangeScan, type RangeSize } from '../engine.js';
 import { getManyKeysMax, openLoadersMax, openViewsMax, slowGetMs, slowSeekMs } from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
 import { rowLoader, type RowUnpacker } from '../packed_rows.js';
@@ -19,10 +21,10 @@ import { ReaderPool } from './reader_pool.js';
 import { markCorrupt, rebuildIfCorrupt } from './rebuild.js';
 import { type Database, DatabaseError, type StorageSettings, toErrorCode } from './rocksdb_binding.js';
 import {
+  type MemoryPart,
   type StorageCall,
   transferList,
   packBuffers,
-  packPage,
   type Replies,
   type StorageReply,
   type StorageRequest,
@@ -66,7 +68,8 @@ class Storage {
   readonly #scans: LiveScans;
   readonly #reclaimer: SpaceReclaimer;
   readonly #views = new Map<number, RocksdbView>();
-  readonly #loaders = new Map<number, RowUnpacker>();
+  readonly #loaders = new Map<number, RowUnpacker | IngestingLoader>();
+  readonly #tables: TableFiles | undefined;
   #replies: StorageReply[] = [];
   #isSendPlanned = false;
   #isMarkedCorrupt = false;
@@ -95,6 +98,8 @@ class Storage {
     this.#sizeSaver = new SizeSaver(this.#sizes, directory, () => performance.now());
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans);
     this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
+    this.#tables = db.accelerator && new TableFiles(db.accelerator, directory, () => db.compactionState().level0Files);
+    removeAbandonedTables(directory);
     try {
       this.#applier.redo();
     } catch (error) {
@@ -128,29 +133,26 @@ class Storage {
       case 'scan': {
         const options = { ...call.limits, start, end };
         if (call.view === 0) this.#handleScan(id, options, { kind: 'rows' });
-        else this.#readView(id, call.view, options, toPageReply);
+        else this.#readView(id, call.view, (view) => view.scan(options).then(toPageReply));
         return;
       }
       case 'scanEncoded':
         this.#handleScan(id, { ...call.limits, start, end }, { kind: 'encoded', userKeyAt: call.limits.userKeyAt });
         return;
       case 'pack':
-        this.#readView(id, call.view, { ...call.limits, start, end, reverse: false }, (page) =>
-          packPage(page, call.limits),
-        );
+        this.#readView(id, call.view, (view) => view.pack({ ...call.limits, start, end }));
         return;
       case 'openLoader':
         this.#read(id, () => this.#openLoader(id, call, buffers));
         return;
       case 'load':
-        this.#handleLoad(id, call.loader, start);
+        this.#handleLoad(id, call.loader, call.parts[0]);
         return;
       case 'finishLoader':
-        this.#read(id, () => this.#finishLoader(call.loader));
+        this.#read(id, () => this.#finishLoader(id, call.loader));
         return;
       case 'closeLoader':
-        this.#loaders.delete(call.loader);
-        this.#reply(id, done);
+        this.#closeLoader(id, call.loader);
         return;
       case 'openView':
         this.#read(id, () => this.#openView(id));
@@ -212,21 +214,41 @@ class Storage {
       const [prefix = emptyBuffer, start = emptyBuffer, end = emptyBuffer] = bounds.slice(3 * i);
       return { ...target, prefix, start, end };
     });
-    this.#loaders.set(id, rowLoader(targets, this.#loadRow));
+    const put = this.#loadRow;
+    const tables = this.#tables;
+    const sorted = targets.find(({ isSorted }) => isSorted);
+    if (tables === undefined || sorted === undefined) this.#loaders.set(id, rowLoader(targets, put));
+    else this.#loaders.set(id, new IngestingLoader(targets, sorted, { tables, put, onIngested: this.#noteIngested }));
     return done;
   }
 
-  #getLoader(loaderId: number): RowUnpacker {
+  readonly #noteIngested = (range: IngestedRange): void => {
+    this.#sizes.noteRange(range.start, range.end, range);
+    this.#emptySpans.noteIngested(range);
+  };
+
+  #getLoader(loaderId: number): RowUnpacker | IngestingLoader {
     const loader = this.#loaders.get(loaderId);
     if (loader === undefined) throw new EngineError('closed', 'the loader is closed');
     return loader;
   }
 
   /** Loads a chunk. Its rows share a batch with adjacent writes. */
-  #handleLoad(id: number, loaderId: number, chunk: Buffer): void {
+  #handleLoad(id: number, loaderId: number, { memory, start, end }: MemoryPart): void {
+    const chunk = Buffer.from(memory, start, end - start);
     this.#flushReads();
     try {
-      if (this.#failure === null) this.#getLoader(loaderId).push(chunk);
+      const loader = this.#failure === null ? this.#getLoader(loaderId) : null;
+      if (loader instanceof IngestingLoader) {
+        this.#replyAfterIngestion(
+          id,
+          loaderId,
+          loader.push(chunk).then(() => done),
+        );
+        if (this.#applier.full) this.#flushWrites();
+        return;
+      }
+      loader?.push(chunk);
     } catch (error) {
       if (error instanceof EngineError) {
         // Malformed data closes the loader.
@@ -240,10 +262,44 @@ class Storage {
     if (this.#applier.full) this.#flushWrites();
   }
 
-  #finishLoader(loaderId: number): ReplyBody {
+  #finishLoader(id: number, loaderId: number): ReplyBody | null {
     const loader = this.#getLoader(loaderId);
+    if (loader instanceof IngestingLoader) {
+      const finished = loader.finish().finally(() => this.#loaders.delete(loaderId));
+      this.#replyAfterIngestion(
+        id,
+        loaderId,
+        finished.then((rows) => ({ numbers: [rows] })),
+      );
+      return null;
+    }
     this.#loaders.delete(loaderId);
     return { numbers: [loader.finish()] };
+  }
+
+  #closeLoader(id: number, loaderId: number): void {
+    const loader = this.#loaders.get(loaderId);
+    this.#loaders.delete(loaderId);
+    if (loader instanceof IngestingLoader)
+      this.#replyAsync(
+        id,
+        loader.close().then(() => done),
+      );
+    else this.#reply(id, done);
+  }
+
+  /** As with other loaders, malformed rows close the loader, and a failed write is fatal for the engine. */
+  #replyAfterIngestion(id: number, loaderId: number, body: Promise<ReplyBody>): void {
+    const onError = (error: unknown): void => {
+      this.#loaders.delete(loaderId);
+      if (error instanceof EngineError) {
+        this.#replyWithError(id, error);
+        return;
+      }
+      if (this.#failure === null) this.#fail(error);
+      this.#finish(id);
+    };
+    void body.then((found) => this.#finish(id, found), onError).then(() => this.#sendReplies());
   }
 
   #handleReclaim(id: number, isSpaceLow: boolean): void {
@@ -362,11 +418,11 @@ class Storage {
   }
 
   /** Reads a page of a view concurrently with other requests. */
-  #readView(id: number, viewId: number, options: RangeScan, toReply: (page: RangePage) => ReplyBody): void {
+  #readView(id: number, viewId: number, read: (view: RocksdbView) => Promise<ReplyBody>): void {
     const view = this.#views.get(viewId);
     if (this.#failure !== null) this.#finish(id);
     else if (view === undefined) this.#replyWithError(id, new EngineError('closed', 'the view is closed'));
-    else this.#replyAsync(id, view.scan(options).then(toReply));
+    else this.#replyAsync(id, read(view));
   }
 
   #handleCloseView(id: number, viewId: number): void {
@@ -415,6 +471,10 @@ class Storage {
   async #handleClose(id: number): Promise<void> {
     await this.#readers.close();
     await Promise.all(Array.from(this.#views.values(), (view) => view.close()));
+    // The next start removes a file that cannot be removed now.
+    await Promise.allSettled(
+      [...this.#loaders.values()].filter((l) => l instanceof IngestingLoader).map((l) => l.close()),
+    );
     if (this.#failure === null) this.#sizeSaver.save();
     await this.#db.close().then(
       () => this.#reply(id, done),

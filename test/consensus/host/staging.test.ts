@@ -1,11 +1,13 @@
+import { readFile } from 'node:fs/promises';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import { stagedSyncBytes, stagedUnwrittenBytesMax } from '../../../src/consensus/host/limits.js';
+import { stagedReadBytes, stagedSyncBytes, stagedUnwrittenBytesMax } from '../../../src/consensus/host/limits.js';
 import {
   openStagedSnapshot,
   StagedFileError,
   StagedFileWriter,
 } from '../../../src/consensus/host/snapshots/staging.js';
+import { NodeDisk } from '../../../src/consensus/log/node_disk.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 
@@ -27,6 +29,21 @@ t.test('a finished staged file survives a power cut', async (t) => {
   const path = await stage(disk, [Buffer.from('one'), Buffer.alloc(0), Buffer.from('three')]);
   disk.powerCut();
   t.strictSame(await chunksOf(disk, path), ['one', '', 'three']);
+});
+
+t.test('a borrowed chunk stays intact while the next block is read', async (t) => {
+  const directory = t.testdir();
+  const sizes = [0.3, 0.3, 0.6, 1.5, 0.9, 0.2, 0.9, 0.9].map((share) => Math.floor(share * stagedReadBytes));
+  const chunks = sizes.map((size, i) => Buffer.alloc(size, i));
+  const writer = await StagedFileWriter.create(new NodeDisk(), directory, 'a.staged');
+  for (const chunk of chunks) await writer.write(chunk);
+  const seen: Buffer[] = [];
+  for await (const chunk of (await writer.finish()).read(true)) {
+    // This read takes longer than the one that is ahead.
+    await readFile(writer.path);
+    seen.push(Buffer.from(chunk));
+  }
+  t.ok(Buffer.concat(seen).equals(Buffer.concat(chunks)));
 });
 
 t.test('a file that was not finished is not a snapshot, wherever the power was cut', async (t) => {

@@ -174,25 +174,32 @@ export async function openStagedSnapshot(disk: Disk, path: string): Promise<Stag
 }
 
 function stagedSnapshot(disk: Disk, path: string, chunks: number): StagedSnapshot {
-  return { path, read: () => readChunks(disk, path, chunks) };
+  return { path, read: (isBorrowed = false) => readChunks(disk, path, chunks, isBorrowed) };
 }
 
 /** Yields the chunks in order. It reads in blocks and prefetches the next block. */
-async function* readChunks(disk: Disk, path: string, chunks: number): AsyncIterable<Buffer> {
+async function* readChunks(disk: Disk, path: string, chunks: number, isBorrowed: boolean): AsyncIterable<Buffer> {
   const file = await disk.open(path, { create: false });
   let ahead: Promise<Buffer> | null = null;
+  /** Two blocks take turns: the consumer has one while the other is read. */
+  const blocks: Buffer[] = [];
+  let reads = 0;
+  const read = (position: number, length: number): Promise<Buffer> => {
+    if (!isBorrowed || length > stagedReadBytes) return file.read(position, length);
+    return file.read(position, length, (blocks[reads++ % 2] ??= Buffer.allocUnsafeSlow(stagedReadBytes)));
+  };
   try {
     let position = 0;
     let left = chunks;
     let length = stagedReadBytes;
     while (left > 0) {
-      const block: Buffer = await (ahead ?? file.read(position, length));
+      const block: Buffer = await (ahead ?? read(position, length));
       const { found, used, wanted: requested } = parseCompleteChunks(block, left, path);
       if (found.length === 0 && block.length < length) throw new StagedFileError(`${path} is truncated`);
       left -= found.length;
       position += used;
       length = Math.max(stagedReadBytes, requested);
-      ahead = left === 0 ? null : file.read(position, length);
+      ahead = left === 0 ? null : read(position, length);
       // A read error is thrown when the block is awaited.
       ahead?.catch(() => undefined);
       yield* found;

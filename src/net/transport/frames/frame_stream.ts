@@ -13,8 +13,11 @@ export interface StreamClose {
 export interface FrameStream {
   /** Must be called once, in the same event loop iteration in which the stream was created. */
   listen(listener: FrameListener): void;
-  /** Always accepts the frame. If it returns false, wait for drained() before writing more. */
-  write(frame: Buffer): boolean;
+  /**
+   * Always accepts the frame, which continues in the buffers of `tail`. If it returns false, wait for
+   * drained() before writing more.
+   */
+  write(frame: Buffer, tail?: readonly Buffer[]): boolean;
   /** Closes the sending side. Frames that were already written are still delivered. */
   end(): void;
   /**

@@ -88,7 +88,6 @@ export class TcpStream implements FrameStream {
     if (!this.#isClosed) this.#listener = listener;
   }
 
-  /** `tail` contains further buffers that are appended to the frame. */
   write(frame: Buffer, tail: readonly Buffer[] = []): boolean {
     if (this.#isClosed || this.#ended) return true;
     this.#send('data', frame, tail);

@@ -1,5 +1,10 @@
 import type { Runtime } from '../../../base/runtime.js';
-import { decodeSnapshotFrame, encodeSnapshotFrame, type SnapshotFrame } from '../../wire/snapshot_codec.js';
+import {
+  decodeSnapshotFrame,
+  encodeChunkHeader,
+  encodeSnapshotFrame,
+  type SnapshotFrame,
+} from '../../wire/snapshot_codec.js';
 import { WireError } from '../../wire/wire_error.js';
 import type { FrameStream } from '../frames/frame_stream.js';
 import { failureTextMax, snapshotChunkBytesMax, snapshotIdleTimeoutMs, snapshotWindowBytes } from '../limits.js';
@@ -96,7 +101,11 @@ export class SnapshotChannel {
   /** Sends a frame, then waits while the stream applies backpressure. @throws SnapshotError */
   async write(frame: SnapshotFrame): Promise<void> {
     this.check();
-    if (!this.#stream.write(encodeSnapshotFrame(frame))) this.#blocked = true;
+    const hasCapacity =
+      frame.kind === 'chunk'
+        ? this.#stream.write(encodeChunkHeader(frame), [frame.data])
+        : this.#stream.write(encodeSnapshotFrame(frame));
+    if (!hasCapacity) this.#blocked = true;
     if (this.#blocked) await this.#waitAtMost('capacity', snapshotIdleTimeoutMs, 'the other side read nothing');
   }
 

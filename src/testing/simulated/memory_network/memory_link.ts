@@ -143,8 +143,9 @@ export class MemoryStream implements FrameStream {
     this.#listener = listener;
   }
 
-  write(frame: Buffer): boolean {
+  write(start: Buffer, tail: readonly Buffer[] = []): boolean {
     if (this.#isClosed) return true;
+    const frame = tail.length === 0 ? start : Buffer.concat([start, ...tail]);
     this.#inFlightBytes += frame.length;
     this.#blocked = this.#inFlightBytes > streamBytesInFlightMax;
     this.#link.send({ kind: 'frame', bytes: frame });

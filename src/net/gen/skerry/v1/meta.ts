@@ -226,6 +226,8 @@ export interface Store {
   diskFull: boolean;
   /** Why placement has marked the store as slow: "cpu", "disk", "reads" or "network". Absent if it has not. */
   slowCause?: string | undefined;
+  /** Whether the store's engine uses the native accelerator. Absent if the store has not reported it. */
+  accelerated?: boolean | undefined;
 }
 
 /** VersionRange is the range of cluster versions that a server supports, both ends included. */
@@ -1212,6 +1214,7 @@ function createBaseStore(): Store {
     lastHeartbeatAgeMs: 0,
     diskFull: false,
     slowCause: undefined,
+    accelerated: undefined,
   };
 }
 
@@ -1255,6 +1258,9 @@ export const Store: MessageFns<Store> = {
     }
     if (message.slowCause !== undefined) {
       writer.uint32(106).string(message.slowCause);
+    }
+    if (message.accelerated !== undefined) {
+      writer.uint32(160).bool(message.accelerated);
     }
     return writer;
   },
@@ -1376,6 +1382,14 @@ export const Store: MessageFns<Store> = {
             message.slowCause = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.accelerated = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1406,6 +1420,7 @@ export const Store: MessageFns<Store> = {
     message.lastHeartbeatAgeMs = object.lastHeartbeatAgeMs ?? 0;
     message.diskFull = object.diskFull ?? false;
     message.slowCause = object.slowCause ?? undefined;
+    message.accelerated = object.accelerated ?? undefined;
     return message;
   },
 };

@@ -137,6 +137,8 @@ export interface StoreReport {
   clock: ClockReport | undefined;
   /** Absent unless a keyspace with a rate limit has had requests. */
   rates?: RateReport | undefined;
+  /** True if the store's engine uses the native accelerator. */
+  accelerated?: boolean | undefined;
 }
 
 /** RateReport lists the recent requests to keyspaces with a rate limit. */
@@ -1294,6 +1296,7 @@ function createBaseStoreReport(): StoreReport {
     clusterVersion: undefined,
     clock: undefined,
     rates: undefined,
+    accelerated: undefined,
   };
 }
 
@@ -1364,6 +1367,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.rates !== undefined) {
       RateReport.encode(message.rates, writer.uint32(242).fork()).join();
+    }
+    if (message.accelerated !== undefined) {
+      writer.uint32(320).bool(message.accelerated);
     }
     return writer;
   },
@@ -1557,6 +1563,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.rates = RateReport.decode(reader, reader.uint32());
             continue;
           }
+          case 40: {
+            if (tag !== 320) {
+              break;
+            }
+
+            message.accelerated = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1607,6 +1621,7 @@ export const StoreReport: MessageFns<StoreReport> = {
       object.clock !== undefined && object.clock !== null ? ClockReport.fromPartial(object.clock) : undefined;
     message.rates =
       object.rates !== undefined && object.rates !== null ? RateReport.fromPartial(object.rates) : undefined;
+    message.accelerated = object.accelerated ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,52 @@
+import type { EmptySpans } from '../empty_spans.js';
+import type { EncodedPage, EncodedScan, PackOptions } from '../engine.js';
+import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
+
+/**
+ * The accelerator is an optional native addon for the nxtedition binding. It does two things that the binding
+ * cannot:
+ *
+ * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
+ *   buffers for each row.
+ * - It writes table files and ingests them (ingesting_loader.ts). The rows of a snapshot then bypass the WAL,
+ *   the write buffer and most compactions, and so do not stall other writes.
+ *
+ * It changes no format. Its pages have the same bytes as those of the JavaScript code, and its files are
+ * ordinary table files, so a store can run with it or without it at any start.
+ *
+ * An instance belongs to one thread. Any thread that has the database can create its own.
+ */
+export interface Accelerator {
+  /**
+   * Reads a page of the live data synchronously. Returns null if the page would cross a run of tombstones,
+   * which only RangeReader can skip without blocking the thread.
+   */
+  encodePage(options: EncodedScan, emptySpans: Pick<EmptySpans, 'firstGap'>): AcceleratedPage | null;
+  /** Opens a view of the database as it is now. */
+  openView(): PackingView;
+  openTable(path: string): TableFile;
+}
+
+export interface AcceleratedPage extends EncodedPage {
+  readonly more: boolean;
+  /** The key of the last row, or null if the page is empty. */
+  readonly last: Buffer | null;
+  /** The time that it took to find the first row. */
+  readonly seekMs: number;
+}
+
+/** Only one call may be in progress. */
+export interface PackingView {
+  /** Returns the same as packPage() in rocksdb_protocol.ts. `end` must be a real bound. */
+  pack(options: Omit<PackOptions, 'chunkBytes'>): Promise<Omit<StorageReply, 'id'>>;
+  close(): void;
+}
+
+/** A table file outside the database. Addon documents the methods. Only one call may be in progress. */
+export interface TableFile {
+  append(prefix: Buffer, runs: readonly Buffer[]): Promise<unknown>;
+  finish(): Promise<unknown>;
+  ingest(): Promise<unknown>;
+  /** Leaves the file in place unless it was ingested. */
+  close(): void;
+}

@@ -1,0 +1,537 @@
+// The native part of the accelerator. accelerator.ts has the overview, and addon.ts documents each function.
+//
+// This file has no RocksDB of its own. The binary of @nxtedition/rocksdb exports RocksDB's symbols, and its
+// package has the headers. Compile it without NDEBUG, as that binary is, so that the class layouts agree.
+#define NAPI_VERSION 8
+
+#include <fcntl.h>
+#include <node_api.h>
+#include <rocksdb/db.h>
+#include <rocksdb/sst_file_writer.h>
+#include <rocksdb/version.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <chrono>
+#include <cstdlib>
+#include <cstring>
+#include <functional>
+#include <map>
+#include <memory>
+#include <stdexcept>
+#include <string>
+#include <vector>
+
+static_assert(ROCKSDB_MAJOR == 9 && ROCKSDB_MINOR == 7 && ROCKSDB_PATCH == 4, "review this file for a new binding");
+
+namespace {
+
+using rocksdb::Slice;
+using rocksdb::Status;
+using std::string;
+
+// Errors
+
+/** Becomes a JavaScript error with this `code`. */
+struct Failure : std::runtime_error {
+  const char* code;
+  Failure(const char* code, const string& message) : std::runtime_error(message), code(code) {}
+};
+
+void require(bool condition, const char* expectation) {
+  if (!condition) throw Failure("ERR_INVALID_ARG_VALUE", string("the accelerator expects ") + expectation);
+}
+
+void check(napi_status status) { require(status == napi_ok, "arguments of the documented types"); }
+
+/** Corruption has the same code as in the binding. */
+void check(const Status& status) {
+  if (!status.ok()) throw Failure(status.IsCorruption() ? "LEVEL_CORRUPTION" : "LEVEL_IO_ERROR", status.ToString());
+}
+
+napi_value toError(napi_env env, std::exception_ptr thrown) {
+  napi_value code = nullptr, message = nullptr, error = nullptr;
+  try {
+    std::rethrow_exception(thrown);
+  } catch (const std::exception& exception) {
+    const auto* failure = dynamic_cast<const Failure*>(&exception);
+    if (failure != nullptr) napi_create_string_utf8(env, failure->code, NAPI_AUTO_LENGTH, &code);
+    napi_create_string_utf8(env, exception.what(), NAPI_AUTO_LENGTH, &message);
+  }
+  napi_create_error(env, code, message, &error);
+  return error;
+}
+
+// State
+
+/** An iterator with its bounds, to which RocksDB keeps pointers. */
+struct Cursor {
+  string start, end;
+  Slice lower, upper;
+  std::unique_ptr<rocksdb::Iterator> iterator;
+
+  void setBounds(Slice newStart, Slice newEnd) {
+    lower = start = newStart.ToString();
+    upper = end = newEnd.ToString();
+  }
+
+  void open(rocksdb::DB& db, rocksdb::ReadOptions options) {
+    options.iterate_lower_bound = &lower;
+    options.iterate_upper_bound = &upper;
+    options.fill_cache = false;
+    options.background_purge_on_iterator_cleanup = true;
+    iterator.reset(db.NewIterator(options));
+  }
+};
+
+/** A view or a table file. One job at a time may use it. */
+struct Resource {
+  bool isBusy = false;
+  virtual ~Resource() = default;
+};
+
+struct View : Resource, Cursor {};
+
+struct Table : Resource {
+  rocksdb::SstFileWriter writer;
+  Table(const rocksdb::EnvOptions& files, const rocksdb::Options& options) : writer(files, options, nullptr, false) {}
+};
+
+/** One thread's access to one database. JavaScript refers to resources by number, so none can dangle. */
+struct Attachment {
+  rocksdb::DB* db = nullptr;
+  std::map<size_t, std::unique_ptr<Resource>> resources;
+  size_t lastId = 0;
+  size_t jobs = 0;
+
+  size_t add(std::unique_ptr<Resource> resource) {
+    resources[++lastId] = std::move(resource);
+    return lastId;
+  }
+
+  template <typename Kind>
+  Kind& idle(size_t id) {
+    auto found = resources.find(id);
+    auto* resource = found == resources.end() ? nullptr : dynamic_cast<Kind*>(found->second.get());
+    require(resource != nullptr && !resource->isBusy, "an open view or table that is not in use");
+    return *resource;
+  }
+};
+
+/** Node.js runs this when a thread ends: after its jobs, and before the binding closes the database. */
+void release(void* pointer) {
+  auto* attachment = static_cast<Attachment*>(pointer);
+  attachment->resources.clear();
+  attachment->db = nullptr;
+}
+
+// Calls from JavaScript
+
+constexpr napi_type_tag attachmentTag = {0x736b657272792061, 0x74746163686d656e};
+
+struct Call {
+  napi_env env;
+  napi_value arguments[9];
+
+  /** The result is valid while JavaScript keeps the buffer. */
+  Slice bytes(napi_value value) const {
+    bool isBuffer = false;
+    check(napi_is_buffer(env, value, &isBuffer));
+    require(isBuffer, "a buffer");
+    void* data = nullptr;
+    size_t size = 0;
+    check(napi_get_buffer_info(env, value, &data, &size));
+    return size == 0 ? Slice() : Slice(static_cast<char*>(data), size);
+  }
+
+  Slice bytes(int at) const { return bytes(arguments[at]); }
+
+  size_t count(int at) const {
+    int64_t number = 0;
+    check(napi_get_value_int64(env, arguments[at], &number));
+    require(number >= 0, "a number that is not negative");
+    return static_cast<size_t>(number);
+  }
+
+  bool flag(int at) const {
+    bool value = false;
+    check(napi_get_value_bool(env, arguments[at], &value));
+    return value;
+  }
+
+  /** The first argument of every function that uses a database. */
+  Attachment& attachment() const {
+    bool isAttachment = false;
+    check(napi_check_object_type_tag(env, arguments[0], &attachmentTag, &isAttachment));
+    require(isAttachment, "the result of attach()");
+    void* pointer = nullptr;
+    check(napi_unwrap(env, arguments[0], &pointer));
+    require(static_cast<Attachment*>(pointer)->db != nullptr, "an open database");
+    return *static_cast<Attachment*>(pointer);
+  }
+};
+
+template <napi_value (*function)(const Call&)>
+napi_value exported(napi_env env, napi_callback_info info) {
+  try {
+    Call call{env, {}};
+    size_t count = std::size(call.arguments);
+    check(napi_get_cb_info(env, info, &count, call.arguments, nullptr, nullptr));
+    return function(call);
+  } catch (const std::exception&) {
+    napi_throw(env, toError(env, std::current_exception()));
+    return nullptr;
+  }
+}
+
+napi_value toNumber(napi_env env, size_t number) {
+  napi_value value;
+  check(napi_create_double(env, static_cast<double>(number), &value));
+  return value;
+}
+
+/** What a call produces. JavaScript receives the bytes in memory that it can transfer to another thread. */
+struct Output {
+  string bytes;
+  size_t numbers[2] = {0, 0};
+
+  napi_value toValue(napi_env env) const {
+    napi_value array, buffer;
+    check(napi_create_array_with_length(env, 3, &array));
+    check(napi_create_buffer_copy(env, bytes.size(), bytes.data(), nullptr, &buffer));
+    check(napi_set_element(env, array, 0, buffer));
+    for (uint32_t i : {0u, 1u}) check(napi_set_element(env, array, 1 + i, toNumber(env, numbers[i])));
+    return array;
+  }
+};
+
+struct Job {
+  Attachment& attachment;
+  Resource* resource;
+  std::function<void(Output&)> work;
+  /** Keeps the arguments of the call, and so the memory that `work` reads. */
+  napi_ref arguments = nullptr;
+  napi_async_work handle = nullptr;
+  napi_deferred deferred = nullptr;
+  Output output = {};
+  std::exception_ptr thrown = nullptr;
+
+  static void run(napi_env, void* pointer) {
+    auto* job = static_cast<Job*>(pointer);
+    try {
+      job->work(job->output);
+    } catch (const std::exception&) {
+      job->thrown = std::current_exception();
+    }
+  }
+
+  static void complete(napi_env env, napi_status, void* pointer) {
+    std::unique_ptr<Job> job(static_cast<Job*>(pointer));
+    job->attachment.jobs--;
+    if (job->resource != nullptr) job->resource->isBusy = false;
+    napi_delete_reference(env, job->arguments);
+    napi_delete_async_work(env, job->handle);
+    try {
+      if (job->thrown) std::rethrow_exception(job->thrown);
+      napi_resolve_deferred(env, job->deferred, job->output.toValue(env));
+    } catch (const std::exception&) {
+      napi_reject_deferred(env, job->deferred, toError(env, std::current_exception()));
+    }
+  }
+};
+
+/** Runs `work` in libuv's thread pool, and returns a promise of its output. */
+napi_value startJob(const Call& call, Resource* resource, std::function<void(Output&)> work) {
+  napi_env env = call.env;
+  std::unique_ptr<Job> job(new Job{call.attachment(), resource, std::move(work)});
+  napi_value kept, name, promise;
+  check(napi_create_array(env, &kept));
+  for (uint32_t i = 0; i < std::size(call.arguments); i++) check(napi_set_element(env, kept, i, call.arguments[i]));
+  check(napi_create_reference(env, kept, 1, &job->arguments));
+  check(napi_create_string_utf8(env, "skerry.accelerator", NAPI_AUTO_LENGTH, &name));
+  check(napi_create_promise(env, &job->deferred, &promise));
+  check(napi_create_async_work(env, nullptr, name, Job::run, Job::complete, job.get(), &job->handle));
+  check(napi_queue_async_work(env, job->handle));
+  if (resource != nullptr) resource->isBusy = true;
+  job.release()->attachment.jobs++;
+  return promise;
+}
+
+// Attaching
+
+/** The first members of `struct Database` in the binding's binding.cc. */
+struct BindingDatabase {
+  string location;
+  rocksdb::DB* db;
+};
+
+napi_value attach(const Call& call) {
+  void* pointer = nullptr;
+  check(napi_get_value_external(call.env, call.arguments[0], &pointer));
+  const auto* database = static_cast<BindingDatabase*>(pointer);
+  require(database->db != nullptr && database->db->GetName() == database->location, "an open database");
+  auto attachment = std::make_unique<Attachment>();
+  attachment->db = database->db;
+  auto finalize = [](napi_env env, void* finalized, void*) {
+    napi_remove_env_cleanup_hook(env, release, finalized);
+    delete static_cast<Attachment*>(finalized);
+  };
+  napi_value object;
+  check(napi_create_object(call.env, &object));
+  check(napi_type_tag_object(call.env, object, &attachmentTag));
+  // The binding closes a database that is garbage, so the attachment keeps it.
+  check(napi_set_named_property(call.env, object, "database", call.arguments[0]));
+  check(napi_wrap(call.env, object, attachment.get(), finalize, nullptr, nullptr));
+  check(napi_add_env_cleanup_hook(call.env, release, attachment.release()));
+  return object;
+}
+
+napi_value detach(const Call& call) {
+  Attachment& attachment = call.attachment();
+  require(attachment.jobs == 0, "that no job is running");
+  release(&attachment);
+  return nullptr;
+}
+
+napi_value closeResource(const Call& call) {
+  Attachment& attachment = call.attachment();
+  attachment.idle<Resource>(call.count(1));
+  attachment.resources.erase(call.count(1));
+  return nullptr;
+}
+
+// Pages for clients: a RowsResult (src/net/wire/read_codec.ts)
+
+constexpr char rowsTag = 1 << 3 | 2, moreTag = 2 << 3, nextKeyTag = 3 << 3 | 2;
+constexpr char rowKeyTag = 1 << 3 | 2, rowValueTag = 2 << 3 | 2;
+/** See toEncodedKey() in src/storage/keys.ts. */
+constexpr size_t encodedKeyAt = 5;
+/** See mayExpire() in src/net/wire/row_codec.ts. */
+constexpr char expiringLayout = 2;
+
+Slice withoutPrefix(Slice bytes, size_t length) {
+  bytes.remove_prefix(std::min(length, bytes.size()));
+  return bytes;
+}
+
+void putHeader(string& out, char tag, size_t length) {
+  out += tag;
+  for (; length > 127; length >>= 7) out += static_cast<char>(length | 128);
+  out += static_cast<char>(length);
+}
+
+/** An empty field is omitted. */
+void putField(string& out, char tag, Slice bytes) {
+  if (bytes.empty()) return;
+  putHeader(out, tag, bytes.size());
+  out.append(bytes.data(), bytes.size());
+}
+
+size_t fieldSize(Slice bytes) {
+  size_t size = bytes.empty() ? 0 : 2 + bytes.size();
+  for (size_t length = bytes.size(); length > 127; length >>= 7) size++;
+  return size;
+}
+
+/** Reserves the memory of a page whose rows are as large as its first one. Growing would copy it. */
+void reservePage(string& out, size_t rowBytes, size_t limit, size_t maxBytes) {
+  constexpr size_t framingBytes = 16, reservedBytesMax = 8 << 20;
+  size_t rows = std::min({limit, maxBytes / rowBytes + 1, reservedBytesMax});
+  out.reserve(std::min(rows * (rowBytes + rowBytes / 8 + framingBytes), reservedBytesMax));
+}
+
+/** The same clock as readClockMs() in src/storage/rocksdb/read_clock.ts. */
+std::chrono::nanoseconds readClock() {
+  struct Schedstat {
+    const int file = open("/proc/thread-self/schedstat", O_RDONLY | O_CLOEXEC);
+    ~Schedstat() {
+      if (file >= 0) close(file);
+    }
+  };
+  thread_local const Schedstat schedstat;
+  char text[64] = {};
+  const char* waited = pread(schedstat.file, text, sizeof text - 1, 0) > 0 ? std::strchr(text, ' ') : nullptr;
+  const std::chrono::nanoseconds waitedTime(waited == nullptr ? 0 : std::atoll(waited));
+  return std::chrono::steady_clock::now().time_since_epoch() - waitedTime;
+}
+
+napi_value encodePage(const Call& call) {
+  const bool reverse = call.flag(3);
+  const size_t limit = call.count(4), maxBytes = call.count(5), userKeyAt = call.count(6);
+  rocksdb::ReadOptions options;
+  options.max_skippable_internal_keys = call.count(7);
+  options.readahead_size = call.count(8);
+  Cursor cursor;
+  cursor.setBounds(call.bytes(1), call.bytes(2));
+  require(cursor.lower.compare(cursor.upper) < 0, "a range that is not empty");
+  const auto began = readClock();
+  cursor.open(*call.attachment().db, options);
+  rocksdb::Iterator& iterator = *cursor.iterator;
+  if (reverse) iterator.SeekToLast();
+  else iterator.SeekToFirst();
+  const auto seekTime = std::max(readClock() - began, std::chrono::nanoseconds(0));
+
+  Output page;
+  string last;
+  bool mayExpire = false;
+  for (size_t rows = 0, bytes = 0; iterator.Valid() && rows < limit && bytes < maxBytes; rows++) {
+    const Slice key = iterator.key(), userKey = withoutPrefix(key, userKeyAt), value = iterator.value();
+    if (rows == 0) reservePage(page.bytes, key.size() + value.size() + 1, limit, maxBytes);
+    putHeader(page.bytes, rowsTag, fieldSize(userKey) + fieldSize(value));
+    putField(page.bytes, rowKeyTag, userKey);
+    putField(page.bytes, rowValueTag, value);
+    mayExpire = mayExpire || (!value.empty() && value[0] == expiringLayout);
+    bytes += key.size() + value.size();
+    last.assign(key.data(), key.size());
+    if (reverse) iterator.Prev();
+    else iterator.Next();
+  }
+  if (iterator.status().IsIncomplete()) return nullptr;
+  check(iterator.status());
+  if (iterator.Valid()) {
+    page.bytes += {moreTag, 1};
+    putField(page.bytes, nextKeyTag, withoutPrefix(reverse ? last : last + '\0', encodedKeyAt));
+  }
+  page.numbers[0] = mayExpire;
+  page.numbers[1] = iterator.Valid();
+  napi_value result = page.toValue(call.env), lastKey;
+  check(napi_create_string_latin1(call.env, last.data(), last.size(), &lastKey));
+  check(napi_set_element(call.env, result, 3, lastKey));
+  check(napi_set_element(call.env, result, 4, toNumber(call.env, static_cast<size_t>(seekTime.count()))));
+  return result;
+}
+
+// Packed rows (src/storage/packed_rows.ts)
+
+constexpr size_t headBytes = 9;
+
+void putLength(string& out, size_t length) {
+  for (int shift : {24, 16, 8, 0}) out += static_cast<char>(length >> shift);
+}
+
+size_t readLength(const char* at) {
+  size_t length = 0;
+  for (int i = 0; i < 4; i++) length = length << 8 | static_cast<unsigned char>(at[i]);
+  return length;
+}
+
+napi_value openView(const Call& call) {
+  Attachment& attachment = call.attachment();
+  rocksdb::ReadOptions options;
+  options.readahead_size = call.count(1);
+  auto view = std::make_unique<View>();
+  view->open(*attachment.db, options);
+  return toNumber(call.env, attachment.add(std::move(view)));
+}
+
+napi_value packPage(const Call& call) {
+  View& view = call.attachment().idle<View>(call.count(1));
+  const size_t limit = call.count(4), maxBytes = call.count(5), tag = call.count(6), skip = call.count(7);
+  view.setBounds(call.bytes(2), call.bytes(3));
+  return startJob(call, &view, [=, &view](Output& page) {
+    if (view.lower.compare(view.upper) >= 0) return;
+    rocksdb::Iterator& iterator = *view.iterator;
+    string last;
+    size_t rows = 0, bytes = 0;
+    for (iterator.Seek(view.lower); iterator.Valid() && rows < limit && bytes < maxBytes; iterator.Next(), rows++) {
+      const Slice key = iterator.key(), rest = withoutPrefix(key, skip), value = iterator.value();
+      if (rows == 0) reservePage(page.bytes, key.size() + value.size() + 1, limit, maxBytes);
+      page.bytes += static_cast<char>(tag);
+      putLength(page.bytes, rest.size());
+      putLength(page.bytes, value.size());
+      page.bytes.append(rest.data(), rest.size()).append(value.data(), value.size());
+      bytes += key.size() + value.size();
+      last.assign(key.data(), key.size());
+    }
+    check(iterator.status());
+    page.numbers[0] = rows;
+    page.numbers[1] = page.bytes.size();
+    if (iterator.Valid()) page.bytes += last + '\0';
+  });
+}
+
+// Table files
+
+napi_value openTable(const Call& call) {
+  Attachment& attachment = call.attachment();
+  const rocksdb::Options options = attachment.db->GetOptions();
+  rocksdb::EnvOptions files(options);
+  files.bytes_per_sync = call.count(2);
+  auto table = std::make_unique<Table>(files, options);
+  check(table->writer.Open(call.bytes(1).ToString()));
+  return toNumber(call.env, attachment.add(std::move(table)));
+}
+
+void appendRun(rocksdb::SstFileWriter& writer, Slice prefix, Slice rest) {
+  string key;
+  while (!rest.empty()) {
+    require(rest.size() >= headBytes, "whole rows");
+    const size_t keySize = readLength(rest.data() + 1), valueSize = readLength(rest.data() + 5);
+    rest.remove_prefix(headBytes);
+    require(rest.size() >= keySize + valueSize, "whole rows");
+    key.assign(prefix.data(), prefix.size()).append(rest.data(), keySize);
+    const Status status = writer.Put(key, Slice(rest.data() + keySize, valueSize));
+    if (status.IsInvalidArgument()) throw Failure("UNSORTED", status.ToString());
+    check(status);
+    rest.remove_prefix(keySize + valueSize);
+  }
+}
+
+napi_value appendRows(const Call& call) {
+  Table& table = call.attachment().idle<Table>(call.count(1));
+  const Slice prefix = call.bytes(2);
+  uint32_t count = 0;
+  check(napi_get_array_length(call.env, call.arguments[3], &count));
+  std::vector<Slice> runs;
+  for (uint32_t i = 0; i < count; i++) {
+    napi_value run;
+    check(napi_get_element(call.env, call.arguments[3], i, &run));
+    runs.push_back(call.bytes(run));
+  }
+  return startJob(call, &table, [=, &table](Output&) {
+    for (Slice run : runs) appendRun(table.writer, prefix, run);
+  });
+}
+
+napi_value finishTable(const Call& call) {
+  Table& table = call.attachment().idle<Table>(call.count(1));
+  return startJob(call, &table, [&table](Output&) { check(table.writer.Finish()); });
+}
+
+napi_value ingest(const Call& call) {
+  return startJob(call, nullptr, [db = call.attachment().db, path = call.bytes(1).ToString()](Output&) {
+    rocksdb::IngestExternalFileOptions options;
+    options.move_files = true;
+    // If the write buffer has tombstones in the file's range, it must be flushed first. RocksDB would stop
+    // all writes for that flush, whereas they continue during an ordinary one.
+    options.allow_blocking_flush = false;
+    const Status status = db->IngestExternalFile({path}, options);
+    if (!status.IsInvalidArgument()) return check(status);
+    check(db->Flush(rocksdb::FlushOptions()));
+    options.allow_blocking_flush = true;
+    check(db->IngestExternalFile({path}, options));
+  });
+}
+
+}  // namespace
+
+NAPI_MODULE_INIT() {
+  const std::pair<const char*, napi_callback> functions[] = {
+      {"attach", exported<attach>},
+      {"detach", exported<detach>},
+      {"close", exported<closeResource>},
+      {"encodePage", exported<encodePage>},
+      {"openView", exported<openView>},
+      {"packPage", exported<packPage>},
+      {"openTable", exported<openTable>},
+      {"appendRows", exported<appendRows>},
+      {"finishTable", exported<finishTable>},
+      {"ingest", exported<ingest>},
+  };
+  for (const auto& [name, callback] : functions) {
+    napi_value function;
+    if (napi_create_function(env, name, NAPI_AUTO_LENGTH, callback, nullptr, &function) != napi_ok) return nullptr;
+    if (napi_set_named_property(env, exports, name, function) != napi_ok) return nullptr;
+  }
+  return exports;
+}

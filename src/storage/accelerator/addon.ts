@@ -1,0 +1,82 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { packageRoot } from '../../base/package_root.js';
+import { errorMessage } from '../../base/thrown.js';
+import type { NativeDatabase } from '../rocksdb/nxtedition_module.js';
+
+/**
+ * The functions of addon.cc. Those that return a promise run in libuv's thread pool, and their arguments must
+ * not change meanwhile. A view or table runs one call at a time. Invalid arguments throw.
+ */
+export interface Addon {
+  attach(db: NativeDatabase): Attachment;
+  /** Closes all views and tables. It must precede the closing of the database. */
+  detach(db: Attachment): void;
+  close(db: Attachment, viewOrTable: number): void;
+  /** Returns undefined if one step would skip more than `skippedMax` tombstones. */
+  encodePage(
+    db: Attachment,
+    start: Buffer,
+    end: Buffer,
+    reverse: boolean,
+    limit: number,
+    maxBytes: number,
+    userKeyAt: number,
+    skippedMax: number,
+    readAheadBytes: number,
+  ): [body: Buffer, mayExpire: number, more: number, lastKeyLatin1: string, seekNs: number] | undefined;
+  openView(db: Attachment, readAheadBytes: number): number;
+  /** The page has the layout of packPage() in rocksdb_protocol.ts. */
+  packPage(
+    db: Attachment,
+    view: number,
+    start: Buffer,
+    end: Buffer,
+    limit: number,
+    maxBytes: number,
+    tag: number,
+    skip: number,
+  ): Promise<[page: Buffer, rows: number, bytes: number]>;
+  /** Creates a table file. Its writeback starts after every `writebackBytes`. */
+  openTable(db: Attachment, path: Buffer, writebackBytes: number): number;
+  /** Each run consists of whole packed rows. Rejects with the code UNSORTED unless their keys ascend. */
+  appendRows(db: Attachment, table: number, prefix: Buffer, runs: readonly Buffer[]): Promise<unknown>;
+  /** Completes and syncs the file. */
+  finishTable(db: Attachment, table: number): Promise<unknown>;
+  /** Moves a finished file into the database, atomically and durably. */
+  ingest(db: Attachment, path: Buffer): Promise<unknown>;
+}
+
+export interface Attachment {
+  readonly database: NativeDatabase;
+}
+
+/** addon.cc relies on the C++ ABI and on a private structure of exactly this version. */
+export const supportedBindingVersion = '12.2.12';
+
+const require = createRequire(import.meta.url);
+
+function readVersion(path: string, field: string): unknown {
+  return (JSON.parse(readFileSync(path, 'utf8')) as Record<string, unknown>)[field];
+}
+
+/**
+ * Returns the addon, or why it cannot be used. The nxtedition binding must have been loaded.
+ * scripts/build_accelerator.js writes the files in `directory`.
+ */
+export function loadAddon(directory = join(packageRoot, 'dist/native')): Addon | string {
+  const stamp = join(directory, 'accelerator.json');
+  const remedy = `to build it, run: node ${join(packageRoot, 'scripts/build_accelerator.js')}`;
+  if (!existsSync(stamp)) return `it is not built; ${remedy}`;
+  try {
+    const installed = readVersion(require.resolve('@nxtedition/rocksdb/package.json'), 'version');
+    if (installed !== supportedBindingVersion) {
+      return `it needs @nxtedition/rocksdb ${supportedBindingVersion}, but ${String(installed)} is installed`;
+    }
+    if (readVersion(stamp, 'binding') !== installed) return `it was built for another binding; ${remedy}`;
+    return require(join(directory, 'accelerator.node')) as Addon;
+  } catch (error) {
+    return `it failed to load (${errorMessage(error).split('\n', 1).join()}); remove ${directory}, and ${remedy}`;
+  }
+}

@@ -1,0 +1,83 @@
+import pLimit from 'p-limit';
+import type { EmptySpans } from '../empty_spans.js';
+import type { EncodedScan } from '../engine.js';
+import { rowBounds } from '../keys.js';
+import {
+  acceleratedReadAheadBytes,
+  pooledViewReadsMax,
+  readAheadRowsMin,
+  scanCheckpointStride,
+  tableWritebackBytes,
+} from '../limits.js';
+import { rethrow, translateErrors } from '../rocksdb/nxtedition_errors.js';
+import type { NativeDatabase } from '../rocksdb/nxtedition_module.js';
+import type { AcceleratedPage, Accelerator, PackingView, TableFile } from './accelerator.js';
+import type { Addon, Attachment } from './addon.js';
+
+/** Implements Accelerator with addon.cc. */
+export class NativeAccelerator implements Accelerator {
+  readonly #addon: Addon;
+  readonly #db: Attachment;
+  readonly #inPool = pLimit(pooledViewReadsMax);
+
+  constructor(addon: Addon, db: NativeDatabase) {
+    this.#addon = addon;
+    this.#db = addon.attach(db);
+  }
+
+  encodePage(options: EncodedScan, emptySpans: Pick<EmptySpans, 'firstGap'>): AcceleratedPage | null {
+    const { reverse, limit, maxBytes, userKeyAt } = options;
+    if ((options.valueBytesMax ?? Infinity) !== Infinity) return null;
+    const { start, end, isLast } = emptySpans.firstGap(rowBounds(options.start, options.end), reverse);
+    if (Buffer.compare(start, end) >= 0) return null;
+    const readAhead = limit >= readAheadRowsMin ? acceleratedReadAheadBytes : 0;
+    const page = translateErrors(() =>
+      this.#addon.encodePage(
+        this.#db,
+        start,
+        end,
+        reverse,
+        limit,
+        maxBytes,
+        userKeyAt,
+        scanCheckpointStride,
+        readAhead,
+      ),
+    );
+    if (page === undefined) return null;
+    const [body, mayExpire, more, lastKey, seekNs] = page;
+    if (more === 0 && !isLast) return null;
+    const last = lastKey === '' ? null : Buffer.from(lastKey, 'latin1');
+    return { body, mayExpire: mayExpire === 1, more: more === 1, last, seekMs: seekNs / 1e6 };
+  }
+
+  openView(): PackingView {
+    const view = this.#addon.openView(this.#db, acceleratedReadAheadBytes);
+    return {
+      pack: async ({ start, end, limit, maxBytes, tag, skip }) => {
+        const packing = this.#inPool(() =>
+          this.#addon.packPage(this.#db, view, start, end, limit, maxBytes, tag, skip),
+        );
+        const [page, ...numbers] = await packing.catch(rethrow);
+        return { numbers, packed: page.buffer };
+      },
+      close: () => this.#addon.close(this.#db, view),
+    };
+  }
+
+  openTable(path: string): TableFile {
+    const name = Buffer.from(path);
+    const table = this.#addon.openTable(this.#db, name, tableWritebackBytes);
+    return {
+      append: (prefix, runs) => this.#addon.appendRows(this.#db, table, prefix, runs),
+      finish: () => this.#addon.finishTable(this.#db, table),
+      ingest: () => this.#addon.ingest(this.#db, name).catch(rethrow),
+      close: () => this.#addon.close(this.#db, table),
+    };
+  }
+
+  /** No call may be in progress. */
+  close(): void {
+    this.#addon.detach(this.#db);
+  }
+}

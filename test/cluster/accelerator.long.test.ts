@@ -1,0 +1,71 @@
+import { readdirSync, watch } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { connect } from '../../src/client/index.js';
+import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
+import { skip } from '../storage/accelerator/availability.js';
+import { changeShard, clusterFor, eventually, leaderOf, shardId, storesOf } from './support.js';
+
+t.setTimeout(300_000);
+
+const count = 1_500;
+const valueOf = (i: number): string => `${i},`.padEnd(16_000, 'v');
+const idOf = (store: ServerProcess): number => must(store.ready.storeId, 'a store id');
+
+void t.test('stores with and without the accelerator exchange a shard, despite a crash', { skip }, async (t) => {
+  const storeEnvironment = { SKERRY_STORE_ENGINE_ACCELERATOR: 'true' };
+  const cluster = await clusterFor(t, { stores: 1, storeEnvironment });
+  await cluster.createKeyspace('default', { shards: 1, replicas: 1 });
+  const kv = await connect(cluster.connection);
+  t.teardown(() => kv.close());
+  for (let from = 0; from < count; from += 100) {
+    await Promise.all(Array.from({ length: 100 }, (_, i) => kv.set(['row', from + i], valueOf(from + i))));
+  }
+  const receiver = await cluster.addStore();
+  storeEnvironment.SKERRY_STORE_ENGINE_ACCELERATOR = 'false';
+  const plain = await cluster.addStore();
+  storeEnvironment.SKERRY_STORE_ENGINE_ACCELERATOR = 'true';
+  const reported = await eventually('all stores have reported', async () => {
+    const flags = (await cluster.withAdmin((admin) => admin.listStores())).map(({ accelerated }) => accelerated);
+    return flags.length === 3 && !flags.includes(undefined) ? flags : null;
+  });
+  t.strictSame(reported, [true, true, false]);
+
+  const moveTo = async (store: ServerProcess): Promise<void> => {
+    const toStoreId = idOf(store);
+    await cluster.withAdmin((admin) =>
+      changeShard(
+        admin,
+        'default',
+        ([shard]) => shard,
+        async (shard) => {
+          if (storesOf(shard).join() === String(toStoreId)) return true;
+          if (storesOf(shard).includes(toStoreId)) return null;
+          await admin.moveReplica({ shardId: shardId(shard), fromStoreId: leaderOf(shard), toStoreId, wait: false });
+          return null;
+        },
+      ),
+    );
+    let intact = 0;
+    for await (const { value } of kv.list({ prefix: ['row'], fullScan: true }))
+      if (value === valueOf(parseInt(String(value)))) intact++;
+    t.equal(intact, count, `store ${toStoreId} has all rows`);
+  };
+  await moveTo(plain);
+
+  const directory = join(cluster.dataDir, receiver.name, 'engine');
+  const watcher = watch(directory);
+  t.teardown(() => watcher.close());
+  const restarted = new Promise<void>((resolve) => {
+    watcher.on('change', (_, name) => {
+      if (!String(name).endsWith('.incoming')) return;
+      watcher.close();
+      resolve(receiver.kill().then(() => receiver.start()));
+    });
+  });
+  await Promise.all([moveTo(receiver), restarted]);
+  t.notOk(readdirSync(directory).some((name) => name.endsWith('.incoming')));
+  // This store has the tombstones of its earlier replica.
+  await moveTo(must(cluster.stores[0], 'a store'));
+});
