@@ -91,6 +91,11 @@ export const keyLocksMax = 1_024;
 export const lockOverheadBytes = 64;
 /** How long an operation waits for a lock, in milliseconds. It is several times a typical transaction. */
 export const lockWaitMs = 100;
+/**
+ * A read renews its replica's proof of freshness once this share of its staleness bound has passed. The rest
+ * is the time for the leader's response, during which reads are still served locally.
+ */
+export const freshnessRenewalShare = 0.5;
 /** Orphaned transactions that a store resolves concurrently. */
 export const lockResolutionsMax = 16;
 /**

@@ -172,7 +172,12 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   );
   counter('writes_total', 'Writes accepted.', () => kv.writes);
   counter('reads_total', 'Reads by key accepted.', () => kv.reads);
-  counter('follower_reads_total', 'Reads accepted that any voter may serve.', () => kv.followerReads);
+  counter(
+    'follower_reads_total',
+    'Reads accepted that any replica may serve with a read index.',
+    () => kv.followerReads,
+  );
+  counter('bounded_reads_total', 'Reads with a staleness bound that needed no read index.', () => kv.boundedReads);
   counter('stale_reads_total', 'Reads served without a read index.', () => kv.staleReads);
   counter('scans_total', 'Scans accepted.', () => kv.scans);
   counter('forwards_total', 'Operations forwarded to the leader.', () => kv.forwards);

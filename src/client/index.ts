@@ -36,7 +36,8 @@
  * - Retries of a write are deduplicated by session id and sequence number, so it is applied at most once.
  * - An acknowledged write is durable on a majority of the replicas. A linearizable read (the default) sees
  *   every write that was acknowledged before the read began. A `follower` read gives the same guarantee from
- *   any voter. A `stale` read returns whatever the contacted replica has applied.
+ *   the nearest replica. A `stale` read returns whatever that replica has applied. With `maxStaleness`, it
+ *   sees every write that was acknowledged more than that long before the read began.
  * - One client's writes to the same key (set, delete, compareAndSwap, batches) are applied in call order,
  *   whether or not they are awaited. A write that fails with UNDETERMINED is applied before the next one or
  *   not at all. Such writes are sent one at a time (router/key_queues.ts), except that queued writes to
@@ -113,6 +114,7 @@ export { SkerryClient } from './skerry_client.js';
 export type { ClientMutation } from './core/mutations.js';
 export type { KeyChange } from './core/watch/watch_part.js';
 export type { ConnectOptions } from './core/connect_options.js';
+export type { Locality } from './core/connections/locality.js';
 export type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './core/raw_types.js';
 export type { RawTransactionOptions } from './core/raw_types.js';
 export type {

@@ -97,6 +97,27 @@ export const strandedOperationMs = 250;
 export const reconnectFirstMs: number = 250;
 export const reconnectMaxMs = 2_000;
 
+/** How often the round trip to a store is measured while its replicas are candidates for reads. */
+export const roundTripProbeMs = 1_000;
+/** The round trip of a store is the minimum of this many probes. */
+export const roundTripSamples = 3;
+/** Stores whose round trips differ by less than this share, plus this time, are equally near. */
+export const nearShare = 0.25;
+export const nearMs = 2;
+/** A store in the client's locality is preferred until another one responds faster by this much. */
+export const localPreferenceMs = 100;
+/**
+ * A follower or stale read moves to another replica after waiting this long. It is above the two round trips
+ * between continents that a read index can take.
+ */
+export const replicaStallMs = 500;
+/** A read that times out sooner than this says more about its timeout than about its replica. */
+export const replicaTimeoutMsMin = 200;
+/** How long reads avoid a replica that has stalled. */
+export const replicaAvoidedMs = 5_000;
+/** The largest staleness bound, one day. A larger one is most likely a mistake in units. */
+export const maxStalenessMsMax = 24 * 60 * 60 * 1000;
+
 /** The timeout of one attempt to connect to a store. */
 export const connectTimeoutMs = 2_000;
 /**

@@ -8,7 +8,8 @@ export type Rows = readonly (Buffer | null)[];
  * an entry that one read saw as expired never reappears, even after a leader change (INV-48).
  *
  * The shard's clock does not advance without writes. A linearizable read therefore also checks the leader's
- * clock. If a row has expired by that clock, the read waits until the shard's clock has advanced.
+ * clock. If a row has expired by that clock, the read waits until the shard's clock has advanced. A read
+ * with a staleness bound does the same with a clock that is behind by its bound.
  */
 export class ExpiryFilter {
   /** True if a row has expired by the leader's clock but not yet by the shard's. */

@@ -10,6 +10,8 @@ export interface ShardRead {
   readonly engineKeys: readonly Buffer[];
   /** The range of a scan. */
   readonly range?: EncodedRange | undefined;
+  /** See visibility.ts. By default, every write lock blocks the read. */
+  readonly lockHorizon?: number | undefined;
   /**
    * Receives the values of `engineKeys`, or only the first ones if they do not all fit in one response. A
    * scan does its own reading here. `timeUs` is the shard's time just before the values were read.

@@ -40,6 +40,7 @@ export const noKvCounts = {
   reads: 0,
   followerReads: 0,
   staleReads: 0,
+  boundedReads: 0,
   scans: 0,
   forwards: 0,
   busy: 0,

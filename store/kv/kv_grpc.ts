@@ -92,14 +92,14 @@ class UnaryCall {
     const service = this.#service;
     const requester = this.#requester;
     const header = this.#header;
-    const { clusterId, storeId, timeoutMs, consistency, allowForward } = header;
+    const { clusterId, storeId, timeoutMs, consistency, maxStalenessMs, allowForward } = header;
     const rejection =
       clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, requester);
     if (rejection !== null) return { error: rejection };
     const shardId = header.shardId === 0 ? findShard() : header.shardId;
     if (shardId === 0) return { error: shardNotFound(0) };
     const { confVer, version } = header.epoch ?? { confVer: 0, version: 0 };
-    const op = { id: 0, shardId, confVer, version, timeoutMs, consistency, allowForward, kind, body };
+    const op = { id: 0, shardId, confVer, version, timeoutMs, consistency, maxStalenessMs, allowForward, kind, body };
     return new Promise((resolve) => {
       const respond = (_op: Pick<WireOp, 'id'>, resultKind: ResultKind, result: Buffer): void =>
         resolve(resultKind === ResultKind.error ? { error: decodeErrorResult(result) } : { value: decode(result) });

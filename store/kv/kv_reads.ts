@@ -11,6 +11,7 @@ import {
   OpKind,
   ResultKind,
 } from '../../src/net/wire/kv_codec.js';
+import type { ClusterClock } from '../clock/cluster_clock.js';
 import { fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -19,23 +20,44 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { Caller, KvCall, KvCallContext } from './kv_call.js';
 import type { ShardRead } from './fetch_queue.js';
+import type { Freshness } from './freshness.js';
 import type { ReadBatcher } from './read_batcher.js';
 import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
 import { scanShardEncoded } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
-import { droppedError, epochError, readsAtLeader, type OpDemand } from './wrong_replica.js';
+import {
+  droppedError,
+  epochError,
+  leaderError,
+  readsAtLeader,
+  stalenessBoundMs,
+  type OpDemand,
+} from './wrong_replica.js';
 import { findKeysBlocker, findRowsBlocker, pendingWrites } from '../transactions/visibility.js';
+
+interface KvReadsParts {
+  readonly runtime: Runtime;
+  readonly clock: Pick<ClusterClock, 'nowMs'>;
+  readonly replicas: Replicas;
+  readonly context: KvCallContext;
+  readonly batcher: ReadBatcher;
+  readonly freshness: Freshness;
+}
 
 /** Serves reads that the pipeline has validated. The batcher obtains their read index and rows. */
 export class KvReads {
   readonly #replicas: Replicas;
   readonly #context: KvCallContext;
   readonly #batcher: ReadBatcher;
+  readonly #clock: KvReadsParts['clock'];
+  readonly #freshness: Freshness;
   readonly #copies: ShardCopies;
   /** For each group with a clock-advancing write in flight, the reads that wait for the next such write. */
   readonly #clockWaits = new Map<Group, ShardRead[]>();
 
-  constructor(runtime: Runtime, replicas: Replicas, context: KvCallContext, batcher: ReadBatcher) {
+  constructor({ runtime, clock, replicas, context, batcher, freshness }: KvReadsParts) {
+    this.#clock = clock;
+    this.#freshness = freshness;
     this.#replicas = replicas;
     this.#context = context;
     this.#batcher = batcher;
@@ -69,21 +91,23 @@ export class KvReads {
    */
   cachedRows(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
     if (machine.phase !== 'normal') return null;
-    if (op.consistency !== Consistency.STALE && !group.readsNow()) return null;
+    const horizon = this.#proveBound(op, machine, group);
+    if (op.consistency !== Consistency.STALE && horizon === undefined && !group.readsNow()) return null;
     const found = this.#replicas.engine.getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
       const conflict =
-        findKeysBlocker(machine.locks, engineKeys) ?? findRowsBlocker(machine.locks, engineKeys, found, machine.timeUs);
+        findKeysBlocker(machine.locks, engineKeys, horizon) ??
+        findRowsBlocker(machine.locks, engineKeys, found, machine.timeUs);
       if (conflict !== null) return null;
     }
     let values: Rows = found;
     if (anyMayExpire(found)) {
-      const filter = new ExpiryFilter(machine.timeUs, leaderTimeFor(op, machine));
+      const filter = new ExpiryFilter(machine.timeUs, this.#expiryClockFor(op, machine, group));
       values = filter.live(found);
       if (filter.isClockBehind) return null;
     }
-    this.#countConsistency(op);
+    this.#recordRead(op, group, horizon !== undefined);
     this.#context.counters.reads++;
     machine.readCount++;
     this.#context.meter.countCachedRead(machine, engineKeys, values);
@@ -122,7 +146,15 @@ export class KvReads {
       [],
       async (_found, filter, retry) => {
         const result = unchanged()
-          ? await scanShardEncoded(this.#replicas.engine, shard, filter, scan, locks, inOrder)
+          ? await scanShardEncoded(
+              this.#replicas.engine,
+              shard,
+              filter,
+              scan,
+              locks,
+              inOrder,
+              read.lockHorizon ?? Infinity,
+            )
           : null;
         if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
@@ -163,9 +195,10 @@ export class KvReads {
     response: (found: Rows, filter: ExpiryFilter, retry: (conflict?: LockConflict) => void) => void | Promise<void>,
     range?: ShardRead['range'],
   ): ShardRead {
-    let leaderTimeMs = leaderTimeFor(call.op, call.machine);
+    let leaderTimeMs = this.#expiryClockFor(call.op, call.machine, call.group);
     const retry = (conflict?: LockConflict): void => {
       if (conflict !== undefined) this.#batcher.waitForLock(read, conflict);
+      else if (!call.group.isLeader()) call.fail(leaderError(call.machine, call.group));
       else {
         // On the second attempt only the shard's clock decides.
         leaderTimeMs = null;
@@ -181,11 +214,29 @@ export class KvReads {
       }
       return response(found, new ExpiryFilter(timeUs, leaderTimeMs), retry);
     };
-    const read = { call, engineKeys, range, finish };
-    this.#countConsistency(call.op);
-    if (call.op.consistency === Consistency.STALE) this.#batcher.run(read);
+    const lockHorizon = this.#proveBound(call.op, call.machine, call.group);
+    const read = { call, engineKeys, range, lockHorizon, finish };
+    this.#recordRead(call.op, call.group, lockHorizon !== undefined);
+    if (call.op.consistency === Consistency.STALE || lockHorizon !== undefined) this.#batcher.run(read);
     else this.#batcher.add(read);
     return read;
+  }
+
+  /** Returns the lock horizon if the read has a staleness bound that this replica satisfies by itself. */
+  #proveBound(op: OpDemand, machine: ShardStateMachine, group: Group): number | undefined {
+    const boundMs = stalenessBoundMs(op);
+    return boundMs === 0 ? undefined : this.#freshness.prove(machine, group, boundMs);
+  }
+
+  /**
+   * Returns the clock by which a read must not return an expired entry, or null if the shard's time suffices.
+   * The clock only makes the read wait for the shard's time, or sends it to the leader.
+   */
+  #expiryClockFor(op: OpDemand, machine: ShardStateMachine, group: Group): (() => number) | null {
+    if (readsAtLeader(op)) return () => machine.nextTimeMs();
+    const boundMs = stalenessBoundMs(op);
+    if (boundMs === 0) return null;
+    return () => (group.isLeader() ? machine.nextTimeMs() : this.#clock.nowMs()) - boundMs;
   }
 
   /**
@@ -214,15 +265,13 @@ export class KvReads {
     });
   }
 
-  #countConsistency({ consistency }: OpDemand): void {
-    if (consistency === Consistency.STALE) this.#context.counters.staleReads++;
-    else if (consistency === Consistency.FOLLOWER) this.#context.counters.followerReads++;
+  #recordRead(op: OpDemand, group: Group, isProven: boolean): void {
+    if (readsAtLeader(op)) return;
+    group.expectReads();
+    if (isProven) this.#context.counters.boundedReads++;
+    else if (op.consistency === Consistency.STALE) this.#context.counters.staleReads++;
+    else this.#context.counters.followerReads++;
   }
-}
-
-/** Returns the leader's clock for reads that require the leader, and null for other reads. */
-function leaderTimeFor(op: OpDemand, machine: ShardStateMachine): (() => number) | null {
-  return readsAtLeader(op) ? () => machine.nextTimeMs() : null;
 }
 
 /** Builds the result from the rows that were read, which may cover only the first keys. */

@@ -33,6 +33,7 @@ import { Reservations } from '../transactions/reservations.js';
 import { Watches } from '../watches/watches.js';
 import { DeadlineWheel } from './deadline_wheel.js';
 import { type Forward, forwardingStore } from './forward_call.js';
+import { Freshness } from './freshness.js';
 import { type Caller, type LockListener, noKvCounts } from './kv_call.js';
 import { KvReads } from './kv_reads.js';
 import { KvWrites } from './kv_writes.js';
@@ -43,7 +44,10 @@ import { type Load, StoreAdmission } from './store_admission.js';
 
 const linearizableGet = { consistency: Consistency.LINEARIZABLE };
 
-export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeId' | 'runtime' | 'clusterVersion'> {
+export interface KvServiceOptions extends Pick<
+  StoreParts,
+  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion'
+> {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly access: StoreAccess;
@@ -82,6 +86,7 @@ export class KvService {
   readonly #replicas: Replicas;
   readonly #access: StoreAccess;
   readonly #batcher: ReadBatcher;
+  readonly #freshness: Freshness;
   readonly #reads: KvReads;
   readonly #pipeline: RequestPipeline;
 
@@ -104,7 +109,8 @@ export class KvService {
     });
     this.#batcher = new ReadBatcher(replicas, options.meter.engineReads, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
-    this.#reads = new KvReads(runtime, replicas, this, this.#batcher);
+    this.#freshness = new Freshness(() => runtime.nowMs(), options.uptimeMs);
+    this.#reads = new KvReads({ ...options, context: this, batcher: this.#batcher, freshness: this.#freshness });
     const revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
     const { deadlines, admission, limiters, reservations, watches } = this;
     const batcher = this.#batcher;
@@ -184,6 +190,7 @@ export class KvService {
 
   /** Starts the reads of the current frame. */
   flush(): void {
+    this.#freshness.endFrame();
     this.#batcher.flush();
   }
 

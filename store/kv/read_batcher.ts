@@ -147,7 +147,9 @@ export class ReadBatcher {
     const rejection = findRejection(read);
     if (rejection !== null) read.call.fail(rejection);
     const conflict =
-      rejection === null && seesLocks(read) ? findKeysBlocker(read.call.machine.locks, read.engineKeys) : null;
+      rejection === null && seesLocks(read)
+        ? findKeysBlocker(read.call.machine.locks, read.engineKeys, read.lockHorizon)
+        : null;
     if (conflict !== null) this.waitForLock(read, conflict);
     return rejection === null && conflict === null;
   }

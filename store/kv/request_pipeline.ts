@@ -8,6 +8,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
+import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import {
   contentBytes,
@@ -101,6 +102,9 @@ export class RequestPipeline {
     caller: Caller,
     permissions: Permissions | null,
   ): TypedError | null {
+    if (op.maxStalenessMs !== undefined && op.consistency === Consistency.STALE) {
+      return invalidArgument('max_staleness_ms', 'CONTRADICTORY', 'a staleness bound needs CONSISTENCY_FOLLOWER');
+    }
     const unfit = operation.precheck?.(op, caller) ?? null;
     if (unfit !== null) return unfit;
     const request = operation.decode(op, machine);

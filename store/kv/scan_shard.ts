@@ -30,13 +30,14 @@ export async function scanShardEncoded(
   scan: ScanOp,
   locks: LockTable | null,
   inOrder: boolean,
+  lockHorizon: number,
 ): Promise<Buffer | LockConflict | Overtaken> {
   const keys = new ShardKeys(shard);
   const { start, end } = keys.scanRange(scan);
   const { reverse, keysOnly, countOnly = false, countBelow } = scan;
   const isFiltered = keys.hashed && scan.prefix.length > 0;
   if (keysOnly || countOnly || isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
-    const page = await scanShard(engine, shard, expiry, scan, locks, inOrder);
+    const page = await scanShard(engine, shard, expiry, scan, locks, inOrder, lockHorizon);
     if (page === 'overtaken' || !('rows' in page)) return page;
     return encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
   }
@@ -72,6 +73,7 @@ export async function scanShard(
   scan: ScanOp,
   locks: LockTable | null,
   inOrder = false,
+  lockHorizon = Infinity,
 ): Promise<RowsResult | LockConflict | Overtaken> {
   const keys = new ShardKeys(shard);
   let { start, end } = keys.scanRange(scan);
@@ -124,6 +126,7 @@ export async function scanShard(
         range,
         page.rows.slice(0, visited - visitedBefore),
         expiry.timeUs,
+        lockHorizon,
       );
       if (conflict !== null) return conflict;
     }

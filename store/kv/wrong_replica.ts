@@ -11,8 +11,8 @@ import type { KvCall } from './kv_call.js';
 
 /** Decides whether this replica may serve an operation, and builds the routing errors if it may not. */
 
-/** The field that decides which replica may serve a read. */
-export type OpDemand = Pick<WireOp, 'consistency'>;
+/** The fields that decide which replica may serve a read. */
+export type OpDemand = Pick<WireOp, 'consistency' | 'maxStalenessMs'>;
 
 /**
  * Whether this replica can serve the epoch by which the operation was routed. The version must be equal, and
@@ -27,6 +27,11 @@ export function routedByEpoch(op: WireOp, epoch: Epoch): boolean {
 /** Whether the consistency that a read asks for requires the leader. */
 export function readsAtLeader({ consistency }: OpDemand): boolean {
   return consistency !== Consistency.STALE && consistency !== Consistency.FOLLOWER;
+}
+
+/** Returns the staleness that a read tolerates in milliseconds, or 0 if it states no bound. */
+export function stalenessBoundMs({ consistency, maxStalenessMs = 0 }: OpDemand): number {
+  return consistency === Consistency.FOLLOWER ? maxStalenessMs : 0;
 }
 
 /** Returns EpochNotMatch with this shard and its right-hand neighbours, which may have been split from it. */

@@ -13,6 +13,9 @@ import { isSameTransaction, type LockConflict, type LockTable, matchesPrefix, pr
  *    relies on it until it commits. An entry that had expired before it was locked is simply missing. Only
  *    some replicas may still have its row.
  *
+ * A read with a staleness bound may miss the latest transactions. It passes a lock horizon, and rule 1 then
+ * ignores the locks above that revision.
+ *
  * Each function returns the lock for which the read must wait, or null.
  */
 
@@ -28,11 +31,11 @@ export function findKeyBlocker(
 }
 
 /** Applies rule 1 before the rows of some keys are read. */
-export function findKeysBlocker(locks: LockTable, keys: readonly Buffer[]): LockConflict | null {
+export function findKeysBlocker(locks: LockTable, keys: readonly Buffer[], horizon = Infinity): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const key of keys) {
     const conflict = locks.findReadConflict(key);
-    if (conflict !== null) return conflict;
+    if (conflict !== null && conflict.lock.revision <= horizon) return conflict;
   }
   return null;
 }
@@ -59,8 +62,11 @@ export function findRangeBlocker(
   range: RowRange & { readonly prefix?: Uint8Array | undefined },
   rows: readonly Row[],
   timeUs: number,
+  horizon = Infinity,
 ): LockConflict | null {
-  for (const conflict of pendingWrites(locks, range)) if (matchesPrefix(conflict.key, range.prefix)) return conflict;
+  for (const conflict of pendingWrites(locks, range)) {
+    if (conflict.lock.revision <= horizon && matchesPrefix(conflict.key, range.prefix)) return conflict;
+  }
   for (const { key, value } of rows) {
     const conflict = findExpiryBlocker(locks, key, value, timeUs, null);
     if (conflict !== null) return conflict;

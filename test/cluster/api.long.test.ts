@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
-import { ended, startSkerry } from '../tools/cli/support/run_skerry.js';
+import { ended, runSkerry, startSkerry } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
 import { startSilentServer } from '../support/silent_server.js';
 import { checkSecrets } from './api/secrets.js';
@@ -57,6 +57,21 @@ t.test('reads work at every consistency level', async (t) => {
   await eventually('every replica has applied the write', async () =>
     String(await client.get('consistency', { consistency: 'stale' })) === 'x' ? true : null,
   );
+});
+
+t.test('the read commands take a staleness bound and a locality', async (t) => {
+  await client.set('bounded', 'x');
+  const env = { SKERRY_PLACEMENT: cluster.placement, SKERRY_KEYSPACE: keyspaceName, SKERRY_LOCALITY: 'host=h2' };
+  const run = (line: string) => runSkerry(['kv', ...line.split(' '), '--max-staleness', '1'], { env });
+  const printed = {
+    'get bounded': 'x',
+    'exists bounded': 'true\n',
+    'count --prefix bounded': '1\n',
+    'scan --prefix bounded': 'bounded\tx\n',
+  };
+  for (const [line, text] of Object.entries(printed)) t.equal(String((await run(line)).stdout), text, line);
+  assertMatch(t, (await run('get bounded --consistency follower')).stderr, /contradicts consistency 'follower'/);
+  assertMatch(t, (await run('get bounded --locality host=typo')).stderr, /the values of host are h1, h2, h3/);
 });
 
 t.test('batches, scans over all shards, prefixes and limits', async (t) => {

@@ -44,13 +44,35 @@ const focuses = {
     plan: { expiring: 3, transactors: 2, stores: 3, shards: 2, clockFault: 'smallSteps' },
     rates: { transferLeader: 0.3, stepClock: 0.3 },
   },
+  staleness: {
+    plan: { boundedReaders: 4, clients: 1, stores: 4, shards: 3, clockDrift: 0.02, clockFault: 'minority' },
+    rates: {
+      ...failovers,
+      ...reshaping,
+      isolate: 0.04,
+      cutPair: 0.03,
+      heal: 0.05,
+      degradeNetwork: 0.02,
+      pause: 0.03,
+      sleep: 0.03,
+      stepClock: 0.1,
+    },
+  },
   locks: { plan: { lockers: 4, stores: 3, shards: 1, clockDrift: 0 }, rates: { heal: 0.02 } },
 } satisfies Record<string, Focus>;
 
 export type FocusName = keyof typeof focuses;
 export const focusNames = Object.keys(focuses) as FocusName[];
 
-const noOptionalClients = { watchers: 0, transactors: 0, expiring: 0, lockers: 0, redisFrontends: 0, retainMs: 0 };
+const noOptionalClients = {
+  watchers: 0,
+  transactors: 0,
+  expiring: 0,
+  lockers: 0,
+  redisFrontends: 0,
+  retainMs: 0,
+  boundedReaders: 0,
+};
 
 export interface FocusedChange extends PlanChange {
   readonly focus?: FocusName;

@@ -32,6 +32,8 @@ export const markNames = [
   // Sessions
   'write-deduplicated',
   'write-outside-shard',
+  // Bounded staleness
+  'proof-outlives-split-or-merge',
   // Slow reads
   'apply-pass-suspended',
   'scan-overtaken',

@@ -60,6 +60,9 @@ export interface Plan {
   /** The retention of the keyspace's history. If it is 0, no client uses snapshots or the change log. */
   readonly retainMs: number;
   readonly historySeed: number;
+  /** The number of clients that read with a staleness bound. */
+  readonly boundedReaders: number;
+  readonly boundedSeed: number;
 }
 
 /**
@@ -204,6 +207,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   const lockers = new Prng(seed * 39_373 + 396);
   const redis = new Prng(seed * 742_938_285 + 1);
   const history = new Prng(seed * 950_706_376 + 12100);
+  const bounded = new Prng(seed * 62_089_911 + 57);
   const isOrdered = new Prng(seed * 134_775_813 + 7).chance(0.5);
   return {
     stores: change.stores ?? prng.int(3, 5),
@@ -243,5 +247,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     redisSeed: redis.nextU32(),
     retainMs: history.chance(0.5) ? (history.chance(0.5) ? 2_000 : 86_400_000) : 0,
     historySeed: history.nextU32(),
+    boundedReaders: bounded.chance(0.4) ? bounded.int(1, 2) : 0,
+    boundedSeed: bounded.nextU32(),
   };
 }

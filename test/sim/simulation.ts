@@ -6,6 +6,7 @@ import { Prng } from '../../src/base/prng.js';
 import { anonymous } from '../../src/model/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
+import { BoundedReaders } from './bounded_readers.js';
 import { ClockFaults } from './clock_faults.js';
 import { chooseScenario, runScenario, type ScenarioName } from './scenarios/scenarios.js';
 import { SimCluster } from './cluster.js';
@@ -46,6 +47,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   transactors.ts        clients that run cross-shard transactions
  *   expiring.ts           clients that write expiring entries while clocks jump
  *   history_readers.ts    clients that check snapshots and feeds against the change log
+ *   bounded_readers.ts    clients that check the staleness bound of their reads
  *   lockers.ts            clients that compete for a lock
  *   redis_frontends.ts    the stores' Redis frontends
  *   scenarios/            scripted combinations of faults at the end of a run
@@ -139,6 +141,7 @@ class Simulation {
   readonly #expiring: ExpiringKeys;
   readonly #lockers: Lockers;
   readonly #historyReaders: HistoryReaders;
+  readonly #boundedReaders: BoundedReaders;
   readonly #redis: RedisFrontends;
   readonly #faults: Faults;
   readonly #clocks: ClockFaults;
@@ -169,6 +172,7 @@ class Simulation {
     this.#expiring = new ExpiringKeys(this.#cluster, plan, this.#clocks);
     this.#lockers = new Lockers(this.#cluster.environment, plan);
     this.#historyReaders = new HistoryReaders(this.#cluster.environment, plan);
+    this.#boundedReaders = new BoundedReaders(this.#cluster, plan);
     this.#redis = new RedisFrontends(this.#cluster, plan);
     this.#faults = new Faults(this.#cluster, plan, this.#workload, this.#clocks, new Prng(this.#prng.nextU32()));
     this.#placementLoss = new PlacementLoss(this.#cluster, plan);
@@ -189,6 +193,7 @@ class Simulation {
     this.#expiring.start();
     this.#lockers.start();
     this.#redis.start();
+    this.#boundedReaders.start();
     for (let step = 0; step < this.#steps; step++) {
       this.#faults.step();
       this.#placementLoss.step(step);
@@ -257,6 +262,7 @@ class Simulation {
     this.#transactors.stop();
     this.#expiring.stop();
     this.#redis.stop();
+    this.#boundedReaders.stop();
     this.#historyReaders.stop();
     const until = this.#clock.nowMs + convergenceMs;
     for (;;) {
@@ -266,7 +272,7 @@ class Simulation {
       const lockers = this.#lockers;
       const redis = this.#redis;
       const historyReaders = this.#historyReaders;
-      const all = [workload, transactors, expiring, lockers, redis, historyReaders];
+      const all = [workload, transactors, expiring, lockers, redis, historyReaders, this.#boundedReaders];
       const lanes = all.reduce((sum, { running }) => sum + running, 0);
       const problem =
         lanes > 0

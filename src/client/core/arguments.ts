@@ -11,7 +11,7 @@ import type { Runtime } from '../../base/runtime.js';
 import { anyRevision, type Mutation, needsFullEntry } from '../../net/wire/kv_codec.js';
 import { consistencyFollower, consistencyLinearizable, consistencyStale } from './router/consistency.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
-import { timeoutMsMax } from '../limits.js';
+import { maxStalenessMsMax, timeoutMsMax } from '../limits.js';
 
 /** Argument validation. Each function throws SkerryError INVALID_ARGUMENT with a stable reason. */
 
@@ -22,7 +22,7 @@ export type ValueLike = string | Uint8Array;
 
 /**
  * The consistency level of a read. `linearizable` reads from the leader and sees every acknowledged write.
- * `follower` gives the same guarantee from any voter. `stale` returns whatever the contacted replica has
+ * `follower` gives the same guarantee from the nearest replica. `stale` returns whatever that replica has
  * applied.
  */
 export type ConsistencyName = 'linearizable' | 'follower' | 'stale';
@@ -46,6 +46,12 @@ export interface SetOptions extends OperationOptions {
 export interface ReadOptions extends OperationOptions {
   /** The default, `linearizable`, sees every write that was acknowledged before the read began. */
   readonly consistency?: ConsistencyName | undefined;
+  /**
+   * Lets the nearest replica answer alone, provided that it has every write that was acknowledged more than
+   * this many milliseconds before the read began. Otherwise the read involves the leader, or fails.
+   * `consistency` must be absent or `stale`.
+   */
+  readonly maxStaleness?: number | undefined;
 }
 
 export interface BatchWriteOptions extends OperationOptions {
@@ -102,7 +108,7 @@ export interface WatchOptions {
 export const noOptions = Object.freeze({});
 
 const operationOptions = ['timeoutMs', 'deadline', 'signal'] as const;
-export const readOptionNames: ReadonlySet<string> = new Set([...operationOptions, 'consistency']);
+export const readOptionNames: ReadonlySet<string> = new Set([...operationOptions, 'consistency', 'maxStaleness']);
 export const writeOptionNames: ReadonlySet<string> = new Set(operationOptions);
 export const setOptionNames: ReadonlySet<string> = new Set([...operationOptions, 'tag', 'expireInMs']);
 export const batchWriteOptionNames: ReadonlySet<string> = new Set([...operationOptions, 'atomic']);
@@ -252,8 +258,36 @@ export function validateExpiryTime(expiresAtMs: number): number {
   return validateWholeNumber(expiresAtMs, 'expiresAtMs', 0, expiresAtMsMax);
 }
 
-export function parseConsistency(name: ConsistencyName | undefined): number {
-  switch (name) {
+/** Returns the staleness bound in whole milliseconds, or undefined if the read tolerates none or any. */
+export function parseMaxStaleness({ maxStaleness, consistency = 'stale' }: ReadOptions): number | undefined {
+  if (maxStaleness === undefined) return undefined;
+  if (!Number.isFinite(maxStaleness) || maxStaleness < 0 || maxStaleness > maxStalenessMsMax) {
+    const message =
+      `maxStaleness must be a number of milliseconds from 0 to ${maxStalenessMsMax}; ` +
+      "for no bound, use consistency 'stale'";
+    throw invalidArgument('maxStaleness', 'OUT_OF_RANGE', message);
+  }
+  if (consistency !== 'stale') {
+    const message = `maxStaleness contradicts consistency '${consistency}': omit one of them`;
+    throw invalidArgument('maxStaleness', 'CONTRADICTORY', message);
+  }
+  return maxStaleness < 1 ? undefined : Math.floor(maxStaleness);
+}
+
+/** The reads of a transaction are validated at its commit, so an old value could only make it fail. */
+export function rejectMaxStaleness(options: unknown): void {
+  if (!isObject(options) || (options as ReadOptions).maxStaleness === undefined) return;
+  const message = 'a transaction reads the latest values: omit maxStaleness, or read outside of the transaction';
+  throw invalidArgument('maxStaleness', 'UNKNOWN_OPTION', message);
+}
+
+/** Returns the consistency on the wire. */
+export function parseConsistency(options: ReadOptions): number {
+  // A store that does not know the bound then serves a follower read, which satisfies every bound.
+  if (options.maxStaleness !== undefined) {
+    return parseMaxStaleness(options) === undefined ? consistencyLinearizable : consistencyFollower;
+  }
+  switch (options.consistency) {
     case undefined:
     case 'linearizable':
       return consistencyLinearizable;

@@ -3,6 +3,7 @@ import {
   computeDeadlineMs,
   type OperationOptions,
   parseConsistency,
+  parseMaxStaleness,
   type ReadOptions,
   resolveTimeLimits,
   type TimeLimits,
@@ -52,7 +53,8 @@ export function toOperationInit(
 ): OperationInit {
   return {
     key,
-    consistency: parseConsistency(options.consistency),
+    consistency: parseConsistency(options),
+    maxStalenessMs: parseMaxStaleness(options),
     deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
     bytes,
     reject,
@@ -62,7 +64,8 @@ export function toOperationInit(
 export function toBatchContext(core: ClientCore, options: ReadOptions, lane: Lane = 'queued'): BatchContext {
   return {
     core,
-    consistency: parseConsistency(options.consistency),
+    consistency: parseConsistency(options),
+    maxStalenessMs: parseMaxStaleness(options),
     deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
     signal: options.signal,
     lane,

@@ -1,7 +1,7 @@
 import { encodeKey, inRange, type KeySpan } from '../../model/encoded_key.js';
 import { type Runtime, type TimerHandle, within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { Keyspace } from '../../net/gen/skerry/v1/meta.js';
+import type { Keyspace, Label } from '../../net/gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from '../errors.js';
 import { readyWaitMs, timeoutMsDefault } from '../limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
@@ -25,6 +25,7 @@ export interface CoreOptions extends PlacementOptions {
   readonly connectTimeoutMs: number;
   readonly limits: RouterLimits;
   readonly dialStore: StreamDial;
+  readonly locality: readonly Label[];
   readonly ownStore?: OwnStore | undefined;
   readonly isRestore?: boolean | undefined;
 }
@@ -91,12 +92,13 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#ownStore = options.ownStore;
     this.#router = new Router(keyspace, options.runtime, this, options.limits);
     this.#router.session.trackAges(options.runtime);
-    this.#pool = new StorePool(placement.clusterId, options.runtime, options.dialStore, this.#router, options.token);
+    this.#pool = new StorePool(placement.clusterId, this.#router, options);
     placement.watchRoutes(keyspace.keyspaceId, {
       changed: (routes, stores, initialDone) => {
         this.#pool.learn(stores);
         this.#router.applyRoutes(routes);
         this.isDropped = false;
+        if (initialDone && !this.#routesKnown) this.#pool.checkLocality();
         this.#routesKnown ||= initialDone;
         this.#checkReady();
       },
@@ -224,6 +226,10 @@ export class ClientCore implements RouterPort, TransactionPort {
 
   connect(storeId: number): void {
     this.#pool.connect(storeId);
+  }
+
+  probe(storeId: number): void {
+    this.#pool.probe(storeId);
   }
 
   nextTurn(fn: () => void): void {

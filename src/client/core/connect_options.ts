@@ -3,6 +3,7 @@ import { checkOptionNames, validatePositiveInteger, validateTimeoutMs } from './
 import type { CoreOptions } from './client_core.js';
 import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
+import { type Locality, parseLocality } from './connections/locality.js';
 import * as limits from '../limits.js';
 
 export interface ConnectOptions extends ClusterOptions {
@@ -15,6 +16,11 @@ export interface ConnectOptions extends ClusterOptions {
   readonly pinKeyspace?: boolean | undefined;
   /** Opens a keyspace that is still being restored. Only a restore itself should set it. */
   readonly isRestore?: boolean | undefined;
+  /**
+   * The labels of the place where the client runs, such as `{ zone: 'a' }`. Reads that need no leader prefer
+   * the stores that have all of these labels. By default, they go by measured round trips.
+   */
+  readonly locality?: Locality | undefined;
   /** The timeout of connect() in milliseconds. Default: 10 s. */
   readonly connectTimeoutMs?: number | undefined;
   /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
@@ -52,6 +58,7 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'keyspace',
   'pinKeyspace',
   'isRestore',
+  'locality',
   'timeoutMs',
   'connectTimeoutMs',
   'token',
@@ -89,6 +96,7 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
       shedLoad: options.shedLoad ?? waitingOps === Infinity,
     },
     dialStore: createStoreDial(options, checked.runtime),
+    locality: parseLocality(options.locality),
     ownStore: options.ownStore,
     isRestore: options.isRestore,
   };

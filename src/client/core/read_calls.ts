@@ -100,7 +100,8 @@ export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<r
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,
       pageSize: check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax),
-      consistency: check.parseConsistency(options.consistency),
+      consistency: check.parseConsistency(options),
+      maxStalenessMs: check.parseMaxStaleness(options),
       time: toTimeLimits(core, options),
       signal: options.signal,
     }),
@@ -117,7 +118,8 @@ export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly 
   run: async ({ core }, bounds, options) =>
     countRows(core, {
       ...bounds,
-      consistency: check.parseConsistency(options.consistency),
+      consistency: check.parseConsistency(options),
+      maxStalenessMs: check.parseMaxStaleness(options),
       time: toTimeLimits(core, options),
       signal: options.signal,
     }),

@@ -21,7 +21,7 @@ export interface SnapshotOptions extends OperationOptions {
 }
 
 /** A snapshot is read forwards only. */
-export type SnapshotListOptions = Omit<ListOptions, 'reverse' | 'consistency'>;
+export type SnapshotListOptions = Omit<ListOptions, 'reverse' | 'consistency' | 'maxStaleness'>;
 
 const snapshotOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'range']);
 const listOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'limit', 'after', 'onUnreadable']);

@@ -1,5 +1,5 @@
 import { revisionText } from '../../net/wire/row_codec.js';
-import { checkOptionNames, noOptions, type OperationOptions } from '../core/arguments.js';
+import { checkOptionNames, noOptions, type OperationOptions, rejectMaxStaleness } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import type { Lease } from '../recipes/locks/lease.js';
 import type { ClientMutation } from '../core/mutations.js';
@@ -51,12 +51,14 @@ export class ReadOnlyTransaction<V = unknown> {
     this.state = state;
   }
 
-  async get<T extends V = V>(key: Key): Promise<MaybeEntry<T>> {
+  async get<T extends V = V>(key: Key, options?: never): Promise<MaybeEntry<T>> {
+    rejectMaxStaleness(options);
     return decodeMaybeEntry(this.scope, key, await this.state.raw.getEntry(this.scope.keys.encode(key)));
   }
 
   /** Reads several entries in one round trip, and returns them in the order of `keyList`. */
-  async getMany<T extends V = V>(keyList: readonly Key[]): Promise<MaybeEntry<T>[]> {
+  async getMany<T extends V = V>(keyList: readonly Key[], options?: never): Promise<MaybeEntry<T>[]> {
+    rejectMaxStaleness(options);
     const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
     const found = await this.state.raw.getEntries(keyList.map((key) => this.scope.keys.encode(key)));
@@ -67,12 +69,14 @@ export class ReadOnlyTransaction<V = unknown> {
    * Lists a range. The transaction conflicts with any write to the part of it that you have iterated over.
    */
   list<T extends V = V>(range: KeyRange, options: TransactionListOptions = {}): List<T> {
+    rejectMaxStaleness(options);
     checkOptionNames(options, listOptionNames);
     return new List(this.scope, range, options, (scan) => this.state.raw.scan(scan));
   }
 
   /** Counts the entries of a range. The transaction conflicts only with writes that change the count. */
-  async count(range: KeyRange): Promise<number> {
+  async count(range: KeyRange, options?: never): Promise<number> {
+    rejectMaxStaleness(options);
     const { keys } = this.scope;
     const encoded = keys.encodeRange(range);
     return this.state.raw.count({ ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });

@@ -117,3 +117,6 @@ assert(
 assert(hostLimits.applyAheadBytes <= hostLimits.unsyncedBytes, 'leaders that run ahead leave memory for followers');
 assert(engineValueBytesMax <= hostLimits.applyReadBytes, 'any one value can be read');
 assert(hostLimits.entryBytes <= hostLimits.applyBatchBytes, 'a common entry fits an engine batch');
+
+/** How long after a read a follower keeps the values that it applies in the cache, in ticks. */
+export const followerCacheTicks = 100;

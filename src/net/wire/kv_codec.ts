@@ -1,7 +1,7 @@
 import { tokenBytesMax } from '../../base/limits.js';
 import { frameOpsMax } from './limits.js';
 import { emptyBytes, Reader } from './reader.js';
-import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, Writer } from './writer.js';
+import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, varintSize, Writer } from './writer.js';
 import { WireError } from './wire_error.js';
 import { currentWireVersion } from './wire_version.js';
 
@@ -59,6 +59,8 @@ export interface WireOp {
   readonly body: Buffer;
   /** The WriteCommands that follow `body` in a write run (docs/protocol.md). */
   readonly followingWrites?: readonly Buffer[] | undefined;
+  /** The staleness that a follower read tolerates. Zero is the same as none. */
+  readonly maxStalenessMs?: number | undefined;
 }
 
 /** The bytes of an operation's content, for limits. */
@@ -160,8 +162,9 @@ const opVersionTag = (4 << 3) | 0;
 const opTimeoutTag = (5 << 3) | 0;
 const opConsistencyTag = (6 << 3) | 0;
 const opAllowForwardTag = (7 << 3) | 0;
-/** This tag takes two bytes. */
+/** These tags take two bytes. */
 const opFollowingWritesTag = (16 << 3) | 2;
+const opMaxStalenessTag = (17 << 3) | 0;
 const opKinds = byTag(Object.values(OpKind));
 
 /** Builds a table from the tag of a length-delimited field to its kind. */
@@ -181,7 +184,8 @@ function opSize(op: WireOp): number {
     numberFieldSize(op.consistency) +
     (op.allowForward ? 2 : 0) +
     (op.kind === OpKind.unknown ? 0 : bytesFieldSize(op.body.length) + (op.kind > OpKind.copy ? 1 : 0)) +
-    (op.followingWrites?.reduce((sum, { length }) => sum + 1 + bytesFieldSize(length), 0) ?? 0)
+    (op.followingWrites?.reduce((sum, { length }) => sum + 1 + bytesFieldSize(length), 0) ?? 0) +
+    (op.maxStalenessMs === undefined ? 0 : 2 + varintSize(op.maxStalenessMs))
   );
 }
 
@@ -199,12 +203,16 @@ function writeOp(writer: Writer, op: WireOp): void {
     writer.varint(op.body.length);
     writer.raw(op.body);
   }
-  if (op.followingWrites === undefined) return;
-  for (const write of op.followingWrites) {
-    writer.varint(opFollowingWritesTag);
-    writer.varint(write.length);
-    writer.raw(write);
+  if (op.followingWrites !== undefined) {
+    for (const write of op.followingWrites) {
+      writer.varint(opFollowingWritesTag);
+      writer.varint(write.length);
+      writer.raw(write);
+    }
   }
+  if (op.maxStalenessMs === undefined) return;
+  writer.varint(opMaxStalenessTag);
+  writer.varint(op.maxStalenessMs);
 }
 
 function readOp(reader: Reader): WireOp {
@@ -217,6 +225,7 @@ function readOp(reader: Reader): WireOp {
   let allowForward = false;
   let kind: OpKind = OpKind.unknown;
   let followingWrites: Buffer[] | null = null;
+  let maxStalenessMs: number | null = null;
   let body = emptyBytes;
   while (reader.more()) {
     const tag = reader.tag();
@@ -227,6 +236,7 @@ function readOp(reader: Reader): WireOp {
     else if (tag === opTimeoutTag) timeoutMs = reader.uint32();
     else if (tag === opConsistencyTag) consistency = reader.uint32();
     else if (tag === opAllowForwardTag) allowForward = reader.bool();
+    else if (tag === opMaxStalenessTag) maxStalenessMs = reader.uint32();
     else if (tag === opFollowingWritesTag) {
       reader.countItem();
       (followingWrites ??= []).push(reader.bytes());
@@ -240,7 +250,8 @@ function readOp(reader: Reader): WireOp {
     }
   }
   const op = { id, shardId, confVer, version, timeoutMs, consistency, allowForward, kind, body };
-  return followingWrites === null ? op : { ...op, followingWrites };
+  const whole = followingWrites === null ? op : { ...op, followingWrites };
+  return maxStalenessMs === null ? whole : { ...whole, maxStalenessMs };
 }
 
 const resultsTag = (1 << 3) | 2;

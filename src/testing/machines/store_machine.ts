@@ -19,6 +19,7 @@ export class StoreMachine extends Machine {
   storeId = 0;
   clusterId = 0;
   clusterVersion = initialClusterVersion;
+  labels: StoreDescription['labels'] = [];
   #directoryId = this.#newDirectoryId();
   #incarnation = 0;
 
@@ -110,9 +111,9 @@ export class StoreMachine extends Machine {
   }
 
   #asRegistered(): StoreDescription {
-    const { clusterId, storeId, name } = this;
+    const { clusterId, storeId, name, labels } = this;
     const directoryId = this.#directoryId;
-    return { clusterId, storeId, address: name, labels: [], version: 'sim', engine: 'memory', directoryId };
+    return { clusterId, storeId, address: name, labels, version: 'sim', engine: 'memory', directoryId };
   }
 
   #newDirectoryId(): string {

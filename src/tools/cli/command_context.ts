@@ -11,6 +11,7 @@ import {
   type ClientTls,
   type ConnectOptions,
   type Kv,
+  type Locality,
 } from '../../client/index.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import type { Format } from './output.js';
@@ -24,6 +25,7 @@ export interface CommonOptions {
   readonly tlsKey?: string;
   readonly tlsServername?: string;
   readonly keyspace?: string;
+  readonly locality?: Locality;
   readonly token?: string;
   readonly output: Format;
   readonly timeout: number;
@@ -164,8 +166,8 @@ export async function withKv<T>(command: Command, use: (kv: Kv) => Promise<T>): 
 
 function connectOptions(command: Command): ConnectOptions {
   const options = commonOptions(command);
-  const { keyspace, timeout: connectTimeoutMs } = options;
-  return { ...connectionOptions(options), keyspace, connectTimeoutMs };
+  const { keyspace, locality, timeout: connectTimeoutMs } = options;
+  return { ...connectionOptions(options), keyspace, locality, connectTimeoutMs };
 }
 
 /** For commands that work with several keyspaces, or with the whole cluster. */

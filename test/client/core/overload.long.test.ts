@@ -52,6 +52,7 @@ class World {
     const port = {
       send: (_storeId: number, operation: Operation): void => void this.#queued.push({ router, operation }),
       connect: (): void => undefined,
+      probe: () => undefined,
       withdraw: (): void => undefined,
       listOutstanding: (): Operation[] => [],
       lockConflict: () => undefined,

@@ -2,6 +2,7 @@ import t from 'tap';
 import { SkerryClient } from '../../../src/client/index.js';
 import { inFlightOpsInitial } from '../../../src/client/limits.js';
 import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { eventually } from '../../cluster/support.js';
 import type { MockServers } from '../support/mock_servers.js';
 import { failure } from '../support/mock_servers.js';
 import { errorOf, keyIn, setUp } from '../support/set_up.js';
@@ -272,14 +273,18 @@ t.test('a batch whose outcome is not known survives a split between its keys', a
   t.strictSame(new Set(retried.map((w) => w.shardId)), new Set([100, 200]), 'each shard received its part');
 });
 
-t.test('follower reads are spread over voters, and stale reads over all replicas', async (t) => {
+t.test('follower and stale reads are spread over replicas that are equally near', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
   for (const consistency of ['follower', 'stale'] as const) {
     cluster.operations.length = 0;
-    for (let i = 0; i < 6; i++) await client.get(key, { consistency });
-    t.strictSame(new Set(cluster.operations.map((o) => o.storeId)), new Set([1, 2, 3]), consistency);
+    // A busy machine can distort the round trips until they are measured again. Probes have no shard.
+    const spread = eventually('every store has served a read', async () => {
+      await client.get(key, { consistency });
+      return new Set(cluster.operations.filter((o) => o.op.shardId !== 0).map((o) => o.storeId)).size === 3 || null;
+    });
+    await t.resolves(spread, consistency);
   }
 });
 

@@ -24,15 +24,23 @@ const shard: CachedShard = {
 
 function choice(): { stores: StoreChoice; dialled: number[]; ask: (consistency: number, nowMs: number) => number } {
   const dialled: number[] = [];
-  const stores = new StoreChoice((storeId) => dialled.push(storeId));
+  let lastMs = 0;
+  const stores: StoreChoice = new StoreChoice({
+    connect: (storeId) => dialled.push(storeId),
+    probe: (storeId) => stores.distances.recordProbeResponse(storeId, lastMs),
+  });
   const ask = (consistency: number, nowMs: number): number =>
-    stores.choose(shard, { consistency, attempts: 0, storeId: 0 }, nowMs);
+    stores.choose(
+      shard,
+      { consistency, attempts: 0, storeId: 0, pinnedStoreId: 0, lastFailure: null, failedStoreIds: [] },
+      (lastMs = nowMs),
+    );
   return { stores, dialled, ask };
 }
 
 t.test('an unreachable store gets no reads until it has reconnected', (t) => {
   const { stores, dialled, ask } = choice();
-  for (const storeId of [1, 2, 3]) stores.markConnected(storeId);
+  for (const storeId of [1, 2, 3, 4]) stores.markConnected(storeId);
   stores.markUnreachable(2, 0);
   for (let nowMs = 0; nowMs < longMs; nowMs += 60_000) {
     for (let i = 0; i < 6; i++) t.not(ask(consistencyFollower, nowMs), 2);
@@ -40,7 +48,7 @@ t.test('an unreachable store gets no reads until it has reconnected', (t) => {
   }
   t.ok(dialled.length > 10 && dialled.every((storeId) => storeId === 2), 'it is dialled instead');
   stores.markConnected(2);
-  t.strictSame(new Set(Array.from({ length: 6 }, () => ask(consistencyFollower, longMs))), new Set([1, 2, 3]));
+  t.strictSame(new Set(Array.from({ length: 6 }, () => ask(consistencyFollower, longMs))), new Set([1, 2, 3, 4]));
   t.end();
 });
 
@@ -51,7 +59,7 @@ t.test('a slow store gets follower reads only if no other store is reachable', (
   stores.setSlow(1, true);
   t.strictSame(askAll(), new Set([2, 3]));
   t.equal(ask(consistencyLinearizable, 0), 1, 'it is still the leader');
-  for (const storeId of [2, 3]) stores.markUnreachable(storeId, 0);
+  for (const storeId of [2, 3, 4]) stores.markUnreachable(storeId, 0);
   t.strictSame(askAll(), new Set([1]));
   t.end();
 });
@@ -69,10 +77,10 @@ t.test('an unreachable leader gets no writes until it has reconnected, and other
 t.test('follower and stale reads go to connected stores, while the others are dialed', (t) => {
   const { stores, dialled, ask } = choice();
   t.not(ask(consistencyFollower, 0), 0, 'the first has no choice');
-  t.strictSame(dialled.sort(), [1, 2, 3]);
+  t.strictSame(dialled.sort(), [1, 2, 3, 4]);
   stores.markConnected(3);
   for (let i = 0; i < 6; i++) t.equal(ask(consistencyFollower, 0), 3);
-  t.strictSame(dialled, [1, 2, 3], 'once each');
+  t.strictSame(dialled, [1, 2, 3, 4], 'once each');
   stores.markConnected(4);
   t.strictSame(new Set(Array.from({ length: 8 }, () => ask(consistencyStale, 0))), new Set([3, 4]));
   t.end();

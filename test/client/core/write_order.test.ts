@@ -86,6 +86,7 @@ class World {
     const port = {
       send: (storeId: number, operation: Operation): void => void this.#queued.push({ storeId, operation }),
       connect: (): void => undefined,
+      probe: () => undefined,
       withdraw: (): void => undefined,
       listOutstanding: (): Operation[] =>
         [...new Set(this.#network.map(({ operation }) => operation))].filter(({ written, done }) => written && !done),

@@ -18,8 +18,13 @@ export class SimWorld {
   readonly cluster: SimCluster;
   #clients = 0;
 
-  static async start(keyspace: CreateKeyspaceOptions): Promise<SimWorld> {
+  /** `prepare` can configure the stores before they start. */
+  static async start(
+    keyspace: CreateKeyspaceOptions,
+    prepare?: (stores: SimCluster['stores']) => void,
+  ): Promise<SimWorld> {
     const world = new SimWorld();
+    prepare?.(world.cluster.stores);
     await world.cluster.begin(keyspace);
     return world;
   }

@@ -160,9 +160,10 @@ const op = record({
   consistency: fc.constantFrom(0 as const, 1 as const, 2 as const, 3 as const),
   allowForward: flag,
   followingWrites: fc.array(bytes, { maxLength: 3 }),
-}).map(({ content: { kind, body, op: genOp }, followingWrites, ...head }) => ({
-  ours: { ...head, kind, body, ...(followingWrites.length === 0 ? {} : { followingWrites }) },
-  theirs: { ...head, op: genOp, followingWrites },
+  bound: fc.record({ maxStalenessMs: fc.nat({ max: 2 ** 32 - 1 }) }, { requiredKeys: [], noNullPrototype: true }),
+}).map(({ content: { kind, body, op: genOp }, followingWrites, bound, ...head }) => ({
+  ours: { ...head, ...bound, kind, body, ...(followingWrites.length === 0 ? {} : { followingWrites }) },
+  theirs: { ...head, ...bound, op: genOp, followingWrites },
 }));
 
 t.test('batch requests are byte for byte those of the generated code, both ways', (t) => {

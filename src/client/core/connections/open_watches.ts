@@ -4,7 +4,14 @@ import type { Operation } from '../router/operation.js';
 import type { WatchFeed } from '../watch/watch_feed.js';
 import { WatchOperation } from '../watch/watch_operation.js';
 
-const controlOpHeader = { shardId: 0, confVer: 0, version: 0, timeoutMs: 0, consistency: 0, allowForward: false };
+export const controlOpHeader = {
+  shardId: 0,
+  confVer: 0,
+  version: 0,
+  timeoutMs: 0,
+  consistency: 0,
+  allowForward: false,
+};
 
 /** The open watches of one connection, keyed by the ids of the operations that opened them. */
 export class OpenWatches {

@@ -3,6 +3,7 @@ import {
   contentBytes,
   decodeBatchResponse,
   encodeBatchRequest,
+  OpKind,
   ResultKind,
   WireError,
   type WireOp,
@@ -11,13 +12,16 @@ import { KvService } from '../../../net/gen/skerry/v1/kv.js';
 import type { RpcStream, StreamChannel } from '../../../net/rpc/channel.js';
 import { batchBytesTarget, batchOpsMax, connectTimeoutMs } from '../../limits.js';
 import type { Operation } from '../router/operation.js';
-import { OpenWatches } from './open_watches.js';
+import { controlOpHeader, OpenWatches } from './open_watches.js';
 import { OutstandingOperations } from './outstanding.js';
 import type { Router } from '../router/router.js';
 
 const passThrough = (bytes: Buffer): Buffer => bytes;
 /** Frames are encoded and decoded in this file; the channel only carries their bytes. */
 const batchMethod = { path: KvService.batch.path, requestSerialize: passThrough, responseDeserialize: passThrough };
+
+/** Stores of every release reject an operation without a shard at once. No other operation has this id. */
+const probeOp: WireOp = { ...controlOpHeader, id: 1, kind: OpKind.unknown, body: Buffer.alloc(0) };
 
 type State = 'idle' | 'connecting' | 'open' | 'closed';
 
@@ -55,6 +59,7 @@ export class StoreConnection {
   /** Operations that are queued but not yet written, in order. */
   #batched: Operation[] = [];
   #flushPlanned = false;
+  #isProbeDue = false;
   /** False from the time a write() signals backpressure until the stream drains. */
   #writable = true;
   readonly #outstanding = new OutstandingOperations();
@@ -80,9 +85,16 @@ export class StoreConnection {
     if (this.#state === 'idle') void this.#connect();
   }
 
-  /** Stops waiting for the operation's response. */
+  /** Measures the round trip with the next frame (store_distances.ts). */
+  probe(): void {
+    this.#isProbeDue = true;
+    this.#planFlush();
+  }
+
+  /** Stops waiting for the operation's response, or does not send it. */
   withdraw(operation: Operation): void {
-    this.#outstanding.take(operation.id);
+    if (operation.written) this.#outstanding.take(operation.id);
+    else this.#batched = this.#batched.filter((other) => other !== operation);
   }
 
   listOutstanding(): Operation[] {
@@ -108,7 +120,8 @@ export class StoreConnection {
         this.#failAll('the connection was closed');
         return;
       case 'open':
-        while (this.#writable && (this.#batched.length > 0 || this.#watches.hasControlOps)) this.#writeFrame();
+        while (this.#writable && (this.#batched.length > 0 || this.#watches.hasControlOps || this.#isProbeDue))
+          this.#writeFrame();
     }
   }
 
@@ -117,6 +130,8 @@ export class StoreConnection {
     if (stream === null) return;
     const nowMs = this.#runtime.nowMs();
     const batch: WireOp[] = this.#watches.takeControlOps();
+    if (this.#isProbeDue) batch.push(probeOp);
+    this.#isProbeDue = false;
     let bytes = 0;
     let taken = 0;
     const batched = this.#batched;
@@ -182,7 +197,8 @@ export class StoreConnection {
       this.#router.stores.recordResponse(this.storeId);
       for (const { id, kind, body } of results) {
         const operation = this.#outstanding.take(id);
-        if (operation === null) this.#watches.dispatch(id, kind, body);
+        if (id === probeOp.id) this.#router.stores.distances.recordProbeResponse(this.storeId, this.#runtime.nowMs());
+        else if (operation === null) this.#watches.dispatch(id, kind, body);
         else {
           this.#router.handleResponse(operation, kind, body);
           if (kind === ResultKind.watch) this.#watches.opened(id, operation);
@@ -205,6 +221,7 @@ export class StoreConnection {
   }
 
   #failAll(reason: string): void {
+    this.#isProbeDue = false;
     this.#watches.endAll();
     const written = this.#outstanding.clear();
     const batched = this.#batched.splice(0);

@@ -1,13 +1,21 @@
 import type { Runtime } from '../../../base/runtime.js';
-import type { Store } from '../../../net/gen/skerry/v1/meta.js';
+import type { Label, Store } from '../../../net/gen/skerry/v1/meta.js';
 import type { Operation } from '../router/operation.js';
 import type { Router } from '../router/router.js';
 import type { StreamDial } from '../../../net/rpc/channel.js';
+import { isInLocality, warnIfUnmatched } from './locality.js';
 import { StoreConnection } from './store_connection.js';
 
 export interface StoreTraffic extends Readonly<StoreConnection['stats']> {
   readonly storeId: number;
   readonly address: string;
+}
+
+interface PoolOptions {
+  readonly runtime: Runtime;
+  readonly dialStore: StreamDial;
+  readonly token?: string | undefined;
+  readonly locality: readonly Label[];
 }
 
 /** The connections to stores. They are opened on demand, at the latest addresses that placement reported. */
@@ -17,20 +25,25 @@ export class StorePool {
   readonly #runtime: Runtime;
   readonly #dial: StreamDial;
   readonly #router: Router;
+  readonly #locality: readonly Label[];
+  readonly #labels = new Map<number, readonly Label[]>();
   readonly #addresses = new Map<number, string>();
   readonly #connections = new Map<number, StoreConnection>();
 
-  constructor(clusterId: number, runtime: Runtime, dial: StreamDial, router: Router, token?: string) {
+  constructor(clusterId: number, router: Router, { runtime, dialStore, token, locality }: PoolOptions) {
+    this.#locality = locality;
     this.#token = token;
     this.#clusterId = clusterId;
     this.#runtime = runtime;
-    this.#dial = dial;
+    this.#dial = dialStore;
     this.#router = router;
   }
 
-  /** Records store addresses and slow stores. If an address has changed, the old connection is closed. */
+  /** Records the stores' addresses, labels and health. A changed address closes the old connection. */
   learn(stores: readonly Store[]): void {
-    for (const { storeId, address, slowCause } of stores) {
+    for (const { storeId, address, labels, slowCause } of stores) {
+      if (this.#locality.length > 0) this.#labels.set(storeId, labels);
+      this.#router.stores.distances.setLocal(storeId, isInLocality(labels, this.#locality));
       this.#router.stores.setSlow(storeId, slowCause !== undefined);
       if (address === '') continue;
       this.#addresses.set(storeId, address);
@@ -41,6 +54,11 @@ export class StorePool {
         connection.close();
       }
     }
+  }
+
+  /** Warns if the client's locality matches none of the stores. Call it once they are all known. */
+  checkLocality(): void {
+    warnIfUnmatched(this.#locality, [...this.#labels.values()]);
   }
 
   send(storeId: number, operation: Operation): void {
@@ -57,6 +75,10 @@ export class StorePool {
 
   connect(storeId: number): void {
     this.#connection(storeId)?.connect();
+  }
+
+  probe(storeId: number): void {
+    this.#connections.get(storeId)?.probe();
   }
 
   withdraw(storeId: number, operation: Operation): void {

@@ -10,6 +10,7 @@ import { batchGetOperation } from './repeatable_operations.js';
 export interface BatchContext {
   readonly core: ClientCore;
   readonly consistency: number;
+  readonly maxStalenessMs?: number | undefined;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   readonly lane: Lane;
@@ -124,13 +125,13 @@ function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]
 }
 
 export function createInit(
-  { consistency, deadlineMs }: BatchContext,
+  { consistency, maxStalenessMs, deadlineMs }: BatchContext,
   items: readonly BatchItem<unknown>[],
   reject: OperationInit['reject'],
 ): OperationInit {
   // A transaction that has read only ranges has no items. Its coordinator routes each step.
   const key = items[0]?.encodedKey ?? Buffer.alloc(0);
-  return { key, consistency, deadlineMs, bytes: items.reduce((sum, i) => sum + i.bytes, 0), reject };
+  return { key, consistency, maxStalenessMs, deadlineMs, bytes: items.reduce((sum, i) => sum + i.bytes, 0), reject };
 }
 
 export function additionalKeys(items: readonly BatchItem<unknown>[]): Buffer[] {

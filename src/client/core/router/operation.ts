@@ -55,12 +55,14 @@ export interface LastFailure {
 }
 
 export const noKeys: readonly Buffer[] = [];
+export const noStoreIds: readonly number[] = [];
 const noBody: Buffer = Buffer.alloc(0);
 
 export interface OperationInit {
   /** The encoded key by which the operation is routed. */
   readonly key: Buffer;
   readonly consistency: number;
+  readonly maxStalenessMs?: number | undefined;
   /** The deadline on the runtime's monotonic clock. */
   readonly deadlineMs: number;
   /** Key and value bytes, for the limit on bytes in flight. */
@@ -78,6 +80,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   version = 0;
   timeoutMs = 0;
   readonly consistency: number;
+  readonly maxStalenessMs: number | undefined;
   readonly allowForward = false;
   body: Buffer = noBody;
 
@@ -118,6 +121,8 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** Whether to look up the route after the backoff, even if one is cached. */
   needsRouteLookup = false;
   lastFailure: LastFailure | null = null;
+  /** The stores that have failed to serve this follower or stale read, the latest last. */
+  failedStoreIds: readonly number[] = noStoreIds;
   /** Stops listening to the caller's signal. */
   detach: (() => void) | null = null;
   /**
@@ -129,6 +134,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   constructor(init: OperationInit) {
     this.key = init.key;
     this.consistency = init.consistency;
+    this.maxStalenessMs = init.maxStalenessMs;
     this.deadlineMs = init.deadlineMs;
     this.bytes = init.bytes;
     this.reject = init.reject;

@@ -12,6 +12,7 @@ interface CountRequest extends KeyBounds {
   /** Unless it is empty, only user keys below this one are counted. */
   readonly below: Buffer;
   readonly consistency: number;
+  readonly maxStalenessMs?: number | undefined;
   /** The timeout of each page, and the deadline of the whole count. */
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;

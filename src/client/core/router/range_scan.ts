@@ -19,6 +19,7 @@ interface ScanRequest extends KeyBounds {
   readonly keysOnly: boolean;
   readonly pageSize: number;
   readonly consistency: number;
+  readonly maxStalenessMs?: number | undefined;
   /** The timeout of each page, and the deadline of the scan. */
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
@@ -116,13 +117,13 @@ export function fetchPage(
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {
-  const { prefix, reverse, keysOnly, pageSize, consistency, time, signal, countBelow } = request;
+  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, signal, countBelow } = request;
   const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
   const bounds = { ...range, ...counting, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining) };
   const key = reverse ? noKey : range.startKey;
   const bytes = range.startKey.length + range.endKey.length;
   return new Promise((resolve, reject) => {
-    const init = { key, consistency, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
+    const init = { key, consistency, maxStalenessMs, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
     core.submit(new ScanOperation(init, bounds, resolve), signal, request.lane);
   });
 }

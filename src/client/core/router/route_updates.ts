@@ -4,7 +4,7 @@ import type { Operation } from './operation.js';
 import { retryTable, type FailureKind } from './retry_table.js';
 import type { ShardCache } from './shard_cache.js';
 import type { SessionWrites } from './session_writes.js';
-import type { StoreChoice } from './store_choice.js';
+import { isReplicaRead, type StoreChoice } from './store_choice.js';
 
 /** Updates the route cache from a failed attempt. */
 export function learnRoutes(
@@ -44,6 +44,7 @@ export function canRetryImmediately(
   if (now === null || contacted === null) return true;
   if (now.shardId !== contacted.shardId || now.version !== contacted.version || now.confVer !== contacted.confVer)
     return true;
+  if (isReplicaRead(operation)) return stores.hasUntried(now, operation);
   if (kind === 'connectionLost' || kind === 'unreachable') return stores.hasOther(now, operation);
   const leader = now.leaderStoreId;
   return leader !== 0 && leader !== operation.storeId && !stores.isLost(leader);

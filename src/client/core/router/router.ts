@@ -7,7 +7,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
 import { SkerryError, withKeyspaceName } from '../../errors.js';
 import { AdmissionControl } from './admission_control.js';
-import { redirectsMax, retryDelays } from '../../limits.js';
+import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays } from '../../limits.js';
 import { LoadControl } from '../load/load_control.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
 import { RouteLookups } from './route_lookups.js';
@@ -27,7 +27,7 @@ import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
 import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { ShardCache } from './shard_cache.js';
-import { StoreChoice } from './store_choice.js';
+import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { WritePolicy } from './write_policy.js';
@@ -71,7 +71,7 @@ export class Router implements SuspendingRouter {
     this.#port = port;
     this.#runtime = runtime;
     this.#load = new LoadControl(limits.inFlightOps);
-    this.stores = new StoreChoice((storeId) => port.connect(storeId));
+    this.stores = new StoreChoice(port);
     this.#stranded = new StrandedOperations(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
     const callbacks = {
@@ -176,6 +176,7 @@ export class Router implements SuspendingRouter {
     }
     const rejection = this.#load.checkOverload(storeId, operation, this.#runtime.nowMs());
     if (rejection !== null) {
+      if (isReplicaRead(operation)) this.stores.recordFailure(operation, storeId);
       this.#waitForStore(operation, rejection);
       return;
     }
@@ -187,7 +188,14 @@ export class Router implements SuspendingRouter {
     if (operation.attempts > 0) this.#retries++;
     operation.attempts++;
     operation.attemptsSinceBackoff++;
+    if (isReplicaRead(operation)) this.#wakeAt(operation, this.#runtime.nowMs() + replicaStallMs);
     this.#port.send(storeId, operation);
+  }
+
+  /** Lets advance() visit the operation at this time, or at its deadline if that is earlier. */
+  #wakeAt(operation: Operation, dueMs: number): void {
+    this.#wheel.remove(operation);
+    this.#wheel.add(operation, Math.min(dueMs, operation.deadlineMs));
   }
 
   /** Replaces an operation that does not fit into one shard by one part per shard, if it allows that. */
@@ -316,6 +324,7 @@ export class Router implements SuspendingRouter {
     }
     if (!certain) operation.maybeApplied = true;
     learnRoutes(this.cache, this.#writes, operation, kind, reply);
+    if (isReplicaRead(operation)) this.stores.learnFromFailure(operation, reply, this.cache, this.#runtime.nowMs());
     switch (action) {
       case 'fail':
         this.#fail(operation, finalError(operation, code, reply, message));
@@ -360,8 +369,7 @@ export class Router implements SuspendingRouter {
     operation.attemptsSinceBackoff = 0;
     operation.needsRouteLookup = needsRouteLookup;
     operation.state = 'backoff';
-    this.#wheel.remove(operation);
-    this.#wheel.add(operation, Math.min(this.#runtime.nowMs() + pauseMs, operation.deadlineMs));
+    this.#wakeAt(operation, this.#runtime.nowMs() + pauseMs);
     // An operation that a busy store asked to retry later stays in the window, because it is still load on
     // that store. One that is waiting for a leader or a route leaves the window.
     if (atLeastMs > 0) return;
@@ -438,25 +446,46 @@ export class Router implements SuspendingRouter {
     this.#wheel.advance(nowMs, (operation) => {
       if (nowMs >= operation.deadlineMs) {
         this.#load.recordTimeout(operation, nowMs);
+        const hasStalled = operation.written && nowMs - operation.writtenMs >= replicaTimeoutMsMin;
+        if (hasStalled && isReplicaRead(operation)) this.stores.avoidReplica(operation, nowMs);
         this.#fail(operation, this.#policyFor(operation).timeoutError(operation));
         return;
       }
       this.#wheel.add(operation, operation.deadlineMs);
-      if (operation.state !== 'backoff') return;
-      this.#stranded.backoffEnded(operation);
-      if (operation.needsRouteLookup) this.#lookUp(operation);
-      else this.#dispatch(operation);
+      if (operation.state === 'sent' && isReplicaRead(operation)) this.#leaveStalledReplica(operation, nowMs);
+      else if (operation.state === 'backoff') this.#endBackoff(operation);
     });
     for (const operation of this.#stranded.find(nowMs)) this.#retryAtNewLeader(operation);
     // New routes may have released an abandoned write, which unblocks the next write to its key.
     this.#admissionControl.admitQueued();
   }
 
+  #endBackoff(operation: Operation): void {
+    this.#stranded.backoffEnded(operation);
+    if (operation.needsRouteLookup) this.#lookUp(operation);
+    else this.#dispatch(operation);
+  }
+
+  /** Moves a read away from a replica that is frozen, far behind, or waiting for a leader in vain. */
+  #leaveStalledReplica(operation: Operation, nowMs: number): void {
+    const dueMs = operation.written ? operation.writtenMs + replicaStallMs : nowMs;
+    if (dueMs > nowMs) {
+      this.#wakeAt(operation, dueMs);
+      return;
+    }
+    this.stores.avoidReplica(operation, nowMs);
+    // If all replicas are slow or little time is left, the current attempt is the most promising one.
+    const shard = operation.locate(this.cache);
+    const hasTime = operation.deadlineMs - nowMs >= replicaStallMs / 2;
+    if (!hasTime || shard === null || !this.stores.hasHealthyReplica(shard, operation, nowMs)) return;
+    this.#port.withdraw(operation.storeId, operation);
+    this.handleFailure(operation, 'unreachable', `no response within ${replicaStallMs} ms`);
+  }
+
   #retryAtNewLeader(operation: Operation): void {
     if (operation.state === 'backoff') {
       this.#stranded.backoffEnded(operation);
-      this.#wheel.remove(operation);
-      this.#wheel.add(operation, operation.deadlineMs);
+      this.#wakeAt(operation, operation.deadlineMs);
       operation.needsRouteLookup = false;
       this.#dispatch(operation);
     } else if (operation.state === 'sent' && operation.written) {

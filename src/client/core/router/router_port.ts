@@ -10,6 +10,8 @@ export interface RouterPort {
   send(storeId: number, operation: Operation): void;
   /** Starts connecting, if necessary. The outcome is reported to `Router.stores` asynchronously. */
   connect(storeId: number): void;
+  /** Sends a probe to a connected store. The response is reported to `Router.stores` asynchronously. */
+  probe(storeId: number): void;
   /** Withdraws the operation's current attempt, so that a late response is ignored. */
   withdraw(storeId: number, operation: Operation): void;
   /** Returns the operations that have been written to a store and are waiting for its response. */

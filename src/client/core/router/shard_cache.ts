@@ -7,9 +7,9 @@ import { ReplicaRole, type Shard, type ShardRoute } from '../../../net/gen/skerr
  * Updates come from lookups, pushed changes and error responses in any order, so an older epoch or term never
  * replaces a newer one. A key in a gap between the ranges needs a lookup.
  */
-interface CachedReplica {
+export interface CachedReplica {
   readonly storeId: number;
-  /** Learners do not lead and do not serve linearizable reads. */
+  /** Learners do not lead. */
   readonly voter: boolean;
 }
 

@@ -112,11 +112,10 @@ export class TransactionAttempt {
     return (await this.getEntries([key], options))[0] ?? null;
   }
 
-  async getEntries(
-    keys: readonly KeyLike[],
-    { validate = true }: TransactionReadOptions = {},
-  ): Promise<(DecodedRow | null)[]> {
+  async getEntries(keys: readonly KeyLike[], options: TransactionReadOptions = {}): Promise<(DecodedRow | null)[]> {
     this.#checkOpen();
+    check.rejectMaxStaleness(options);
+    const { validate = true } = options;
     const requested = keys.map((one) => {
       const key = check.validateKey(one);
       const name = this.reads.toMapKey(key);
@@ -140,6 +139,7 @@ export class TransactionAttempt {
   /** Scans like SkerryClient.scan(). Only the part of the range that the caller consumes is validated. */
   async *scan(options: TransactionScanOptions = {}): AsyncGenerator<DecodedRow & { key: Buffer }, void, undefined> {
     this.#checkOpen();
+    check.rejectMaxStaleness(options);
     const { reverse = false, keysOnly = false, validate = true } = options;
     let left = options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit');
     const pageSize = check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax);
@@ -200,6 +200,7 @@ export class TransactionAttempt {
   /** Counts like SkerryClient.count(). */
   async count(options: UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
     this.#checkOpen();
+    check.rejectMaxStaleness(options);
     const below = check.toKeyBytes(options.below ?? '', 'below');
     const span = this.#toSpan(options);
     if (span === null) return 0;

@@ -20,7 +20,7 @@ import type { ApplyPass } from '../turn/apply_pass.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Group, GroupSpec, GroupStatus, StagedForInstall, StateMachine } from '../host.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
-import { learnedHostsMax } from '../limits.js';
+import { followerCacheTicks, learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
 import type { ProposalDone } from './proposal_waiters.js';
 import { Proposals } from './proposals.js';
@@ -78,6 +78,7 @@ export class Peer<Result> implements Group<Result>, Replica {
    * allocated on demand, because a map for each of ten thousand groups would waste memory.
    */
   #learnedHosts: Map<number, number> | null = null;
+  #expectsReadsUntilTick = 0;
   #lastRole: Role = 'follower';
   #lastLeaderId = 0;
   #lastTerm = 0;
@@ -176,6 +177,14 @@ export class Peer<Result> implements Group<Result>, Replica {
     this.#host.counters.reads++;
     this.#host.counters.readsByLease++;
     return true;
+  }
+
+  expectReads(): void {
+    this.#expectsReadsUntilTick = this.#host.tick + followerCacheTicks;
+  }
+
+  get servesReads(): boolean {
+    return this.isLeader() || this.#host.tick < this.#expectsReadsUntilTick;
   }
 
   transferLeader(toReplicaId: number): boolean {

@@ -33,6 +33,8 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   inOpenBatch: boolean;
   /** True if a caller may be waiting for this replica to apply entries. */
   readonly hasWaiters: boolean;
+  /** True on a leader, and on a follower that has recently been read. */
+  readonly servesReads: boolean;
   /** The number of apply jobs that are queued but not yet evaluated. */
   applyJobs: number;
   /** The time that its entries have waited in suspended apply passes. */

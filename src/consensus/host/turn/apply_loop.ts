@@ -399,9 +399,8 @@ export class ApplyLoop {
         peer.inPass = true;
         touched.push(peer);
       }
-      // Cache the writes on a leader, which serves reads, and if this pass read keys that a later one may
-      // reread.
-      rows.keep = overlay !== null || peer.isLeader();
+      // Cache the writes if the replica serves reads, or if this pass read keys that a later one may reread.
+      rows.keep = overlay !== null || peer.servesReads;
       this.#evaluateJob(job, pass);
     }
     for (const peer of touched) {

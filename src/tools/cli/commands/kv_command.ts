@@ -4,14 +4,7 @@ import { must } from '../../../base/assert.js';
 import { formatKey } from '../../../model/text_form/keys.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
 import { hasReason } from '../../../client/core/history/history_calls.js';
-import {
-  codecs,
-  type ConsistencyName,
-  type KeyChange,
-  type UserKeyRange,
-  type SkerryClient,
-  SkerryError,
-} from '../../../client/index.js';
+import { codecs, type KeyChange, type UserKeyRange, type SkerryClient, SkerryError } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import { bytesToJson, entryToJson } from '../byte_text.js';
@@ -21,6 +14,7 @@ import { changesCommand } from './kv_changes.js';
 import { type ConditionFlags, withConditions, writeIf } from './kv_conditions.js';
 import { exportCommand } from './kv_export.js';
 import { importCommand } from './kv_import.js';
+import { type ReadFlags, toReadOptions, withReadOptions } from './kv_read_options.js';
 import { resolveValue, type ValueFlags } from './kv_value.js';
 import {
   parseKeyArgument,
@@ -34,15 +28,7 @@ import { message, print, printJson, wantsJson, write, writeValue } from '../outp
 import { standardInputLines } from '../standard_input.js';
 import { formatStoredValue, type TaggedValue, withCodecOptions } from '../value_codecs.js';
 
-interface KvReadFlags extends SyntaxFlags {
-  readonly consistency: ConsistencyName;
-}
-
-function consistencyOption(): Option {
-  return new Option('--consistency <kind>', 'read consistency level')
-    .choices(['linearizable', 'follower', 'stale'])
-    .default('linearizable');
-}
+interface KvReadFlags extends SyntaxFlags, ReadFlags {}
 
 function showKey(key: Buffer, { base64 }: SyntaxFlags): string {
   return base64 === true ? key.toString('base64') : formatKey(key);
@@ -69,7 +55,7 @@ function verb(name: string, description: string): ClientCommand<SkerryClient> {
 
 async function get(client: SkerryClient, text: string, flags: KvReadFlags): Promise<void> {
   const key = await resolveKey(client, text, flags);
-  const entry = await client.getEntry(key, { consistency: flags.consistency });
+  const entry = await client.getEntry(key, toReadOptions(flags));
   if (entry === null) throw keyNotFoundError(key, flags);
   if (wantsJson()) await printJson(entryToJson({ key, ...entry }, flags.base64));
   else if (flags.base64 === true) await write(`${entry.value.toString('base64')}\n`);
@@ -88,14 +74,15 @@ interface RangeFlags extends KvReadFlags {
 }
 
 function withRangeOptions<C extends Command>(command: C): C {
-  return command
-    .option(
-      '--prefix <prefix>',
-      'only keys that begin with this prefix; in a hash keyspace all keys are read to find them',
-    )
-    .option('--start <key>', 'first key (ordered keyspaces)')
-    .option('--end <key>', 'end of the range, not included (ordered keyspaces)')
-    .addOption(consistencyOption());
+  return withReadOptions(
+    command
+      .option(
+        '--prefix <prefix>',
+        'only keys that begin with this prefix; in a hash keyspace all keys are read to find them',
+      )
+      .option('--start <key>', 'first key (ordered keyspaces)')
+      .option('--end <key>', 'end of the range, not included (ordered keyspaces)'),
+  );
 }
 
 function parseRange(flags: RangeFlags): UserKeyRange {
@@ -127,7 +114,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
     ...(hidesKeys ? {} : { limit: flags.limit }),
     reverse: flags.reverse,
     keysOnly: flags.keysOnly,
-    consistency: flags.consistency,
+    ...toReadOptions(flags),
   });
   const asJson = wantsJson();
   let count = 0;
@@ -146,7 +133,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
 
 async function count(client: SkerryClient, flags: RangeFlags): Promise<void> {
   const below = hidesInternalKeys(flags) ? KeyCodec.whole.ownKeysEnd : undefined;
-  const keys = await client.count({ ...parseRange(flags), below, consistency: flags.consistency });
+  const keys = await client.count({ ...parseRange(flags), below, ...toReadOptions(flags) });
   await print({ keys }, `${keys}\n`);
 }
 
@@ -257,9 +244,8 @@ export function kvCommand(): Command {
       const { findings } = await writeIf(client, sum, flags);
       await write(`${codecs.counter.decode(must(findings[0], 'the new value of the counter').counter)}\n`);
     });
-  const get_ = verb('get', 'write the raw bytes of a value to standard output')
+  const get_ = withReadOptions(verb('get', 'write the raw bytes of a value to standard output'))
     .argument('<key>')
-    .addOption(consistencyOption())
     .run(get);
   const touch = withConditions(verb('touch', 'set the TTL of a value; without --ttl, the value never expires'))
     .argument('<key>')
@@ -299,12 +285,13 @@ export function kvCommand(): Command {
         else await deletePrefix(client, range);
       });
     });
-  const exists = verb('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`)
+  const exists = withReadOptions(
+    verb('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`),
+  )
     .argument('<key>')
-    .addOption(consistencyOption())
     .run(async (client, key: string, flags: KvReadFlags) => {
       const bytes = await resolveKey(client, key, flags);
-      const exists = await client.exists(bytes, { consistency: flags.consistency });
+      const exists = await client.exists(bytes, toReadOptions(flags));
       await print({ ...bytesToJson({ key: bytes }, flags.base64), exists }, `${exists}\n`);
       if (!exists) process.exitCode = exitCodes.notFound;
     });

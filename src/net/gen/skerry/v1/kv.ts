@@ -103,6 +103,8 @@ export interface RequestHeader {
   retry: boolean;
   /** The store that the request is meant for. 0 skips this check. */
   storeId: number;
+  /** See BatchOp. */
+  maxStalenessMs?: number | undefined;
 }
 
 /** SetRequest writes value at key. */
@@ -822,6 +824,12 @@ export interface BatchOp {
     | undefined;
   /** With `write`: the later writes of a write run, each an encoded WriteCommand. See docs/protocol.md. */
   followingWrites: Uint8Array[];
+  /**
+   * With CONSISTENCY_FOLLOWER: the replica may answer without its leader if it can prove that it has every
+   * write that was acknowledged more than this long ago. A store that does not know the field asks its leader,
+   * which also satisfies the bound. It is rejected with CONSISTENCY_STALE, where such a store would ignore it.
+   */
+  maxStalenessMs?: number | undefined;
 }
 
 /**
@@ -1002,6 +1010,7 @@ function createBaseRequestHeader(): RequestHeader {
     ackedBelow: 0,
     retry: false,
     storeId: 0,
+    maxStalenessMs: undefined,
   };
 }
 
@@ -1042,6 +1051,9 @@ export const RequestHeader: MessageFns<RequestHeader> = {
     }
     if (message.storeId !== 0) {
       writer.uint32(96).uint64(message.storeId);
+    }
+    if (message.maxStalenessMs !== undefined) {
+      writer.uint32(104).uint32(message.maxStalenessMs);
     }
     return writer;
   },
@@ -1155,6 +1167,14 @@ export const RequestHeader: MessageFns<RequestHeader> = {
             message.storeId = longToNumber(reader.uint64());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.maxStalenessMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1184,6 +1204,7 @@ export const RequestHeader: MessageFns<RequestHeader> = {
     message.ackedBelow = object.ackedBelow ?? 0;
     message.retry = object.retry ?? false;
     message.storeId = object.storeId ?? 0;
+    message.maxStalenessMs = object.maxStalenessMs ?? undefined;
     return message;
   },
 };
@@ -6646,6 +6667,7 @@ function createBaseBatchOp(): BatchOp {
     allowForward: false,
     op: undefined,
     followingWrites: [],
+    maxStalenessMs: undefined,
   };
 }
 
@@ -6706,6 +6728,9 @@ export const BatchOp: MessageFns<BatchOp> = {
     }
     for (const v of message.followingWrites) {
       writer.uint32(130).bytes(v!);
+    }
+    if (message.maxStalenessMs !== undefined) {
+      writer.uint32(136).uint32(message.maxStalenessMs);
     }
     return writer;
   },
@@ -6867,6 +6892,14 @@ export const BatchOp: MessageFns<BatchOp> = {
             message.followingWrites.push(reader.bytes());
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.maxStalenessMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6954,6 +6987,7 @@ export const BatchOp: MessageFns<BatchOp> = {
       }
     }
     message.followingWrites = object.followingWrites?.map((e) => e) || [];
+    message.maxStalenessMs = object.maxStalenessMs ?? undefined;
     return message;
   },
 };
