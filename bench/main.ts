@@ -13,6 +13,7 @@ const workloads: Readonly<Record<string, string>> = {
   application: 'contention, transactions and YCSB through connect()',
   put: 'durable puts through the byte-level client',
   get: 'linearizable gets through the byte-level client',
+  'local-reads': 'reads with a staleness bound while the leader is far away',
   lease: 'puts with a TTL',
   transaction: 'conditional writes of two keys',
   atomic: 'atomic writes within one shard and across two',

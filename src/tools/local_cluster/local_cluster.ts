@@ -37,8 +37,8 @@ export interface LocalClusterOptions {
   readonly redis?: boolean | undefined;
   /** The preferred Redis port of the first store. Default: any free port. */
   readonly redisPort?: number | undefined;
-  /** Additional flags for every server of this kind. */
-  readonly storeFlags?: readonly string[] | undefined;
+  /** Additional flags for every server of this kind. A function receives the store's number, from 1. */
+  readonly storeFlags?: readonly string[] | ((number: number) => readonly string[]) | undefined;
   readonly placementFlags?: readonly string[] | undefined;
   /** Additional environment variables of every store. */
   readonly storeEnvironment?: Readonly<Record<string, string>> | undefined;
@@ -218,6 +218,7 @@ export class LocalCluster {
   async #startStore(): Promise<ServerProcess> {
     const number = this.stores.length + 1;
     const name = `store-${number}`;
+    const { storeFlags = [] } = this.#options;
     const [redisPort = 0] = number === 1 ? await freePorts(1, this.#options.redisPort) : [];
     const server = new ServerProcess({
       name,
@@ -231,7 +232,7 @@ export class LocalCluster {
         ...['--data-dir', join(this.dataDir, name), '--labels', `host=h${number}`],
         ...['--metrics-address', '127.0.0.1:0', ...this.#tlsFlags('store')],
         ...(this.#options.redis === true ? ['--redis-address', `127.0.0.1:${redisPort}`] : []),
-        ...(this.#options.storeFlags ?? []),
+        ...(typeof storeFlags === 'function' ? storeFlags(number) : storeFlags),
       ],
     });
     this.stores.push(server);
