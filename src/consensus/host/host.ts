@@ -57,8 +57,8 @@ export interface Group<Result = unknown> {
   /** Reports that this replica serves reads even as a follower, so that it caches what it applies. */
   expectReads(): void;
   /**
-   * Starts a leadership transfer. Returns false if the target's host is down or its disk is stalled, or if this
-   * replica is stopped.
+   * Starts a leadership transfer. Returns false if the target's host is down or its disk is stalled, or if
+   * this replica is stopped.
    */
   transferLeader(toReplicaId: number): boolean;
   /**
