@@ -19,8 +19,14 @@ export const fromKeyName = (name: KeyName): Buffer => Buffer.from(name, 'latin1'
 export type PageFormat =
   { readonly kind: 'rows' | 'size' } | ({ readonly kind: 'encoded' } & Pick<EncodedScan, 'userKeyAt'>);
 
+export interface GetJob {
+  readonly kind: 'get';
+  readonly keys: readonly KeyName[];
+  readonly bytesMax: number;
+}
+
 export type ReaderJob =
-  | { readonly kind: 'get'; readonly keys: readonly KeyName[]; readonly bytesMax: number }
+  | GetJob
   | {
       readonly kind: 'scan';
       readonly start: KeyName;
@@ -42,16 +48,17 @@ const emptyBuffer = Buffer.alloc(0);
 
 /** Runs a job in a reader thread. */
 export function runJob(db: DatabaseReader, job: ReaderJob): ReaderResult {
-  if (job.kind === 'get') {
-    const values = db.getMany(job.keys.map(fromKeyName), job.bytesMax);
-    return values.includes(null) ? { isTooLarge: true } : { packed: packBuffers(values) };
-  }
+  if (job.kind === 'get') return toGetResult(db.getMany(job.keys.map(fromKeyName), job.bytesMax));
   const options = { ...job.limits, start: fromKeyName(job.start), end: fromKeyName(job.end) };
   const { rows, more: isFull, seekMs } = readPage(db, options);
   const more = isFull || job.isPartial;
   const last = rows.at(-1)?.key;
   const scan = { last: last === undefined ? null : toKeyName(last), more, seekMs };
   return { ...formatPage({ rows, more }, options, job.format), scan };
+}
+
+export function toGetResult(values: readonly (Buffer | null | undefined)[]): ReaderResult {
+  return values.includes(null) ? { isTooLarge: true } : { packed: packBuffers(values) };
 }
 
 /** Reads a page with one cursor, so that its rows are from one point in time. */

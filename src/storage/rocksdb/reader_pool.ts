@@ -1,14 +1,20 @@
+import { setImmediate } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { assert } from '../../base/assert.js';
 import { hasCode } from '../../base/thrown.js';
 import { readerIdleMs, readerScansMax, readerStartsMax, readerThreadsMax, readerYoungHeapMb } from '../limits.js';
 import type { BindingName } from './load_binding.js';
 import type { ReaderJob, ReaderResult } from './reader_jobs.js';
+import { Mailbox, type MailboxMemory } from './reader_mailbox.js';
 import { DatabaseError, type DatabaseHandle } from './rocksdb_binding.js';
 
-export interface ReaderSettings {
+interface PoolSettings {
   readonly binding: BindingName;
   readonly handle: DatabaseHandle;
+}
+
+export interface ReaderSettings extends PoolSettings {
+  readonly mailbox: MailboxMemory;
 }
 
 /** A reader's first message is empty and says that it is ready. Each later one answers a job. */
@@ -26,6 +32,7 @@ export type TaskSource = () => ReaderTask | null;
 
 interface Reader {
   readonly worker: Worker;
+  readonly mailbox: Mailbox;
   task: ReaderTask | null;
   idleSinceMs: number;
 }
@@ -36,9 +43,12 @@ interface Reader {
  * while tasks are waiting, and exit when they have been idle for readerIdleMs.
  */
 export class ReaderPool {
-  readonly #settings: ReaderSettings;
+  readonly #settings: PoolSettings;
   /** All threads that have not exited. */
-  readonly #workers = new Set<Worker>();
+  readonly #readers = new Set<Reader>();
+  /** Counts the answers in all mailboxes, so that one wait covers them. */
+  readonly #answers = new Int32Array(new SharedArrayBuffer(4));
+  #isAwaitingAnswers = false;
   /** The most recently used reader is last and is used first, so that surplus ones stay idle. */
   readonly #idle: Reader[] = [];
   /** A source goes to the back after each task, so that a read of many keys does not delay small ones. */
@@ -52,7 +62,7 @@ export class ReaderPool {
   #idleTimer: NodeJS.Timeout | null = null;
   #isClosed = false;
 
-  constructor(settings: ReaderSettings) {
+  constructor(settings: PoolSettings) {
     this.#settings = settings;
   }
 
@@ -74,7 +84,7 @@ export class ReaderPool {
 
   /** Starts another thread if that is allowed. Resolves when it is ready or has failed to start. */
   async start(): Promise<void> {
-    if (this.#startingCount >= readerStartsMax || this.#isClosed || this.#workers.size >= readerThreadsMax) return;
+    if (this.#startingCount >= readerStartsMax || this.#isClosed || this.#readers.size >= readerThreadsMax) return;
     if (performance.now() < this.#nextStartMs) return;
     this.#startingCount++;
     try {
@@ -82,6 +92,7 @@ export class ReaderPool {
       this.#readyCount++;
       this.#idleTimer ??= setInterval(() => this.#retireIdle(), readerIdleMs).unref();
       this.#idle.push(reader);
+      if (!this.#isAwaitingAnswers) void this.#awaitAnswers();
     } catch (error) {
       // The process has no thread or descriptor to spare. Reads work without more readers, only slower.
       if (!hasCode(error, 'ERR_WORKER_INIT_FAILED')) throw error;
@@ -95,21 +106,22 @@ export class ReaderPool {
   async close(): Promise<void> {
     this.#isClosed = true;
     if (this.#idleTimer !== null) clearInterval(this.#idleTimer);
-    const exits = Array.from(this.#workers, (worker) => new Promise((resolve) => worker.once('exit', resolve)));
-    for (const worker of this.#workers) worker.postMessage(null);
+    const exits = Array.from(this.#readers, ({ worker }) => new Promise((resolve) => worker.once('exit', resolve)));
+    for (const reader of this.#readers) send(reader, null);
     await Promise.all(exits);
   }
 
   #startReader(): Promise<Reader> {
     return new Promise((resolve, reject) => {
+      const mailbox = Mailbox.create(this.#answers);
       const worker = new Worker(new URL('./reader_thread.js', import.meta.url), {
-        workerData: this.#settings,
+        workerData: { ...this.#settings, mailbox: mailbox.memory } satisfies ReaderSettings,
         name: 'skerry-reader',
         resourceLimits: { maxYoungGenerationSizeMb: readerYoungHeapMb },
       });
-      const reader: Reader = { worker, task: null, idleSinceMs: performance.now() };
-      this.#workers.add(worker);
-      worker.once('exit', () => this.#workers.delete(worker));
+      const reader: Reader = { worker, mailbox, task: null, idleSinceMs: performance.now() };
+      this.#readers.add(reader);
+      worker.once('exit', () => this.#readers.delete(reader));
       worker.once('error', reject);
       worker.once('message', () => {
         // From here on, an error of the reader is unhandled and ends the storage thread.
@@ -126,7 +138,7 @@ export class ReaderPool {
       reader.task = this.#takeTask();
       if (reader.task === null) return;
       this.#idle.pop();
-      reader.worker.postMessage(reader.task.job);
+      send(reader, reader.task.job);
     }
     if (this.#gets.length > 0 || this.#mayStartScan) void this.start();
   }
@@ -151,6 +163,21 @@ export class ReaderPool {
     }
   }
 
+  /** Runs until the storage thread ends. The wait does not keep its event loop alive. */
+  async #awaitAnswers(): Promise<never> {
+    this.#isAwaitingAnswers = true;
+    for (;;) {
+      const seen = Atomics.load(this.#answers, 0);
+      for (const reader of this.#readers) {
+        const packed = reader.task === null ? null : reader.mailbox.takeAnswer();
+        if (packed !== null) this.#complete(reader, { packed });
+      }
+      const { async, value } = Atomics.waitAsync(this.#answers, 0, seen);
+      // If more answers have arrived meanwhile, requests and replies get their turn first.
+      await (async ? value : setImmediate());
+    }
+  }
+
   #complete(reader: Reader, message: ReaderMessage): void {
     const { task } = reader;
     assert(task !== null, 'a result belongs to a task');
@@ -168,10 +195,16 @@ export class ReaderPool {
   #retireIdle(): void {
     const nowMs = performance.now();
     const count = this.#idle.findLastIndex(({ idleSinceMs }) => nowMs - idleSinceMs >= readerIdleMs) + 1;
-    for (const { worker } of this.#idle.splice(0, count)) worker.postMessage(null);
+    for (const reader of this.#idle.splice(0, count)) send(reader, null);
     this.#readyCount -= count;
     if (this.#readyCount > 0 || this.#idleTimer === null) return;
     clearInterval(this.#idleTimer);
     this.#idleTimer = null;
   }
+}
+
+/** A null job ends the reader. */
+function send({ worker, mailbox }: Reader, job: ReaderJob | null): void {
+  if (job?.kind !== 'get' || !mailbox.putGet(job)) worker.postMessage(job);
+  mailbox.announceJob();
 }

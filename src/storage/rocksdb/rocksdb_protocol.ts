@@ -87,10 +87,20 @@ const absent = 0xffffffff;
 
 /** Copies the buffers into new memory, each prefixed with its length (u32). */
 export function packBuffers(buffers: readonly (Buffer | null | undefined)[]): ArrayBufferLike {
+  // allocUnsafeSlow skips zeroing and bypasses Node's shared pool, so the memory can be transferred.
+  const out = Buffer.allocUnsafeSlow(packedLength(buffers));
+  packInto(out, buffers);
+  return out.buffer;
+}
+
+export function packedLength(buffers: readonly (Buffer | null | undefined)[]): number {
   let size = 0;
   for (const buffer of buffers) size += 4 + (buffer?.length ?? 0);
-  // allocUnsafeSlow skips zeroing and bypasses Node's shared pool, so the memory can be transferred.
-  const out = Buffer.allocUnsafeSlow(size);
+  return size;
+}
+
+/** Returns the number of bytes written. */
+export function packInto(out: Buffer, buffers: readonly (Buffer | null | undefined)[]): number {
   let at = 0;
   for (const buffer of buffers) {
     at = out.writeUInt32LE(buffer?.length ?? absent, at);
@@ -98,7 +108,7 @@ export function packBuffers(buffers: readonly (Buffer | null | undefined)[]): Ar
     out.set(buffer, at);
     at += buffer.length;
   }
-  return out.buffer;
+  return at;
 }
 
 /** Returns views into the packed memory. */
