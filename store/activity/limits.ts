@@ -35,5 +35,5 @@ export const peersReportedMax = 64;
  * and well below TCP's minimum retransmission timeout of 200 ms.
  */
 export const lateRoundTripMs = 50;
-/** Engine reads that return more bytes are not timed, because their size explains their duration. */
+/** A larger engine read counts with its time per this many bytes, because its size explains its duration. */
 export const timedReadBytesMax = 256 * 1024;

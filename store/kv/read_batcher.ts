@@ -123,9 +123,13 @@ export class ReadBatcher {
     const bytesMax = reads[0]?.call.op.kind === OpKind.exists ? existsBytesMax : fetchBytesMax;
     const clocks = reads.map(({ call }) => call.machine.timeUs);
     try {
+      let values: Rows = [];
       const startedMs = this.#timer.start();
-      const values = keys.length === 0 ? [] : await this.#replicas.engine.getMany(keys, bytesMax);
-      this.#timer.finish(startedMs, values);
+      try {
+        if (keys.length > 0) values = await this.#replicas.engine.getMany(keys, bytesMax);
+      } finally {
+        this.#timer.finish(startedMs, values);
+      }
       let at = 0;
       for (const [index, read] of reads.entries()) {
         const from = at;
