@@ -1,3 +1,5 @@
+import { EventEmitter } from 'node:events';
+import type { Worker } from 'node:worker_threads';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { EmptySpans } from '../../src/storage/empty_spans.js';
@@ -8,7 +10,7 @@ import { LiveScans } from '../../src/storage/rocksdb/live_scans.js';
 import { PointReads } from '../../src/storage/rocksdb/point_reads.js';
 import { ReadLatency } from '../../src/storage/rocksdb/read_latency.js';
 import { runJob } from '../../src/storage/rocksdb/reader_jobs.js';
-import type { TaskSource } from '../../src/storage/rocksdb/reader_pool.js';
+import { ReaderPool, type TaskSource } from '../../src/storage/rocksdb/reader_pool.js';
 import { type CursorOptions, DatabaseError, type RowCursor } from '../../src/storage/rocksdb/rocksdb_binding.js';
 import { unpackBuffers } from '../../src/storage/rocksdb/rocksdb_protocol.js';
 import { all, bytes } from './contract_support.js';
@@ -193,4 +195,21 @@ t.test('a disk counts as slow after several slow reads, not after one pause, and
   for (let i = 0; i < 10; i++) latency.record(0.02, 1);
   t.equal(latency.isSlow, false);
   t.end();
+});
+
+t.test('slow gets wait for the first reader, and are served if it cannot start', async (t) => {
+  const db = new Bench('ab');
+  const thread = new EventEmitter();
+  const pool = new ReaderPool({ binding: 'nxtedition', handle: 0n }, db, () => thread as Worker);
+  const gets = new PointReads(db, pool, 0);
+  const read = (): Promise<string> =>
+    new Promise((resolve) =>
+      gets.read([{ keys: ['a', 'b', 'c'].map(bytes), bytesMax: 100, done: (found) => resolve(String(found)) }]),
+    );
+  const first = read();
+  t.ok(gets.isWaiting, 'the storage thread does not read them all itself');
+  thread.emit('error', Object.assign(new Error('no threads'), { code: 'ERR_WORKER_INIT_FAILED' }));
+  t.equal(await first, 'old,old,');
+  t.equal(pool.prepare(), false);
+  t.equal(await read(), 'old,old,');
 });

@@ -85,7 +85,8 @@ export class PointReads {
         return;
       }
       // Only reads on this thread show when the disk is fast again, so one key is read here now and then.
-      const count = isSlow ? 1 : inlineGetKeysMax;
+      // After a slow call, single keys settle the verdict without a long stall.
+      const count = isSlow || (this.#latency.wasSlow && !this.#latency.isSlow) ? 1 : inlineGetKeysMax;
       const tookMs = this.#readInline(lookups.slice(from, from + count));
       if (isSlow) this.#nextProbeMs = performance.now() + tookMs / getProbeShare;
       from += count;

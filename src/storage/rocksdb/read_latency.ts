@@ -9,6 +9,8 @@ const sampleFactorMax = 4;
 export class ReadLatency {
   readonly #slowMs: number;
   #meanMs = 0;
+  /** True if the last call was slow, which may be the beginning of a slow period. */
+  wasSlow = false;
 
   /** With a `slowMs` of 0, all reads count as slow. */
   constructor(slowMs: number) {
@@ -23,6 +25,7 @@ export class ReadLatency {
   record(tookMs: number, reads: number): void {
     if (reads === 0) return;
     const sampleMs = Math.min(Math.max(0, tookMs) / reads, sampleFactorMax * this.#slowMs);
+    this.wasSlow = sampleMs >= this.#slowMs;
     this.#meanMs += (sampleMs - this.#meanMs) * Math.min(reads * sampleWeight, callWeightMax);
   }
 }

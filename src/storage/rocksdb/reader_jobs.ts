@@ -46,7 +46,6 @@ export interface ReaderResult extends Pick<StorageReply, 'numbers' | 'packed'> {
 
 const emptyBuffer = Buffer.alloc(0);
 
-/** Runs a job in a reader thread. */
 export function runJob(db: DatabaseReader, job: ReaderJob): ReaderResult {
   if (job.kind === 'get') return toGetResult(db.getMany(job.keys.map(fromKeyName), job.bytesMax));
   const options = { ...job.limits, start: fromKeyName(job.start), end: fromKeyName(job.end) };

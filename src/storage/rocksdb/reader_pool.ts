@@ -1,12 +1,12 @@
 import { setImmediate } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { assert } from '../../base/assert.js';
-import { hasCode } from '../../base/thrown.js';
+import { assert, AssertionError } from '../../base/assert.js';
+import { hasCode, toError } from '../../base/thrown.js';
 import { readerIdleMs, readerScansMax, readerStartsMax, readerThreadsMax, readerYoungHeapMb } from '../limits.js';
 import type { BindingName } from './load_binding.js';
-import type { ReaderJob, ReaderResult } from './reader_jobs.js';
+import { type ReaderJob, type ReaderResult, runJob } from './reader_jobs.js';
 import { Mailbox, type MailboxMemory } from './reader_mailbox.js';
-import { DatabaseError, type DatabaseHandle } from './rocksdb_binding.js';
+import { DatabaseError, type DatabaseHandle, type DatabaseReader } from './rocksdb_binding.js';
 
 interface PoolSettings {
   readonly binding: BindingName;
@@ -44,6 +44,8 @@ interface Reader {
  */
 export class ReaderPool {
   readonly #settings: PoolSettings;
+  readonly #db: DatabaseReader;
+  readonly #startThread: typeof startThread;
   /** All threads that have not exited. */
   readonly #readers = new Set<Reader>();
   /** Counts the answers in all mailboxes, so that one wait covers them. */
@@ -62,7 +64,10 @@ export class ReaderPool {
   #idleTimer: NodeJS.Timeout | null = null;
   #isClosed = false;
 
-  constructor(settings: PoolSettings) {
+  /** `db` serves the tasks that are waiting when no thread can start. */
+  constructor(settings: PoolSettings, db: DatabaseReader, start = startThread) {
+    this.#db = db;
+    this.#startThread = start;
     this.#settings = settings;
   }
 
@@ -70,14 +75,21 @@ export class ReaderPool {
     return this.#readyCount;
   }
 
-  /** Returns true if tasks may be added. Otherwise it starts a thread, and the caller reads by itself. */
+  /**
+   * Returns true if tasks may be added. They wait for the first thread, because a caller that went on reading
+   * would not learn that it is ready. If no thread can start, the caller reads by itself.
+   */
   prepare(): boolean {
-    if (this.#readyCount + this.#startingCount === 0) void this.start();
-    return this.#readyCount > 0;
+    if (!this.#hasThreads) void this.start();
+    return this.#hasThreads;
+  }
+
+  get #hasThreads(): boolean {
+    return this.#readyCount + this.#startingCount > 0;
   }
 
   add(kind: ReaderJob['kind'], source: TaskSource): void {
-    assert(this.#readyCount > 0, 'a reader is running');
+    assert(this.#hasThreads, 'a reader is running or starting');
     (kind === 'get' ? this.#gets : this.#scans).push(source);
     this.#dispatch();
   }
@@ -99,7 +111,22 @@ export class ReaderPool {
       this.#nextStartMs = performance.now() + readerIdleMs;
     }
     this.#startingCount--;
-    this.#dispatch();
+    if (this.#hasThreads) this.#dispatch();
+    else this.#runWithoutThreads();
+  }
+
+  #runWithoutThreads(): void {
+    for (let task = this.#takeTask(); task !== null && !this.#isClosed; task = this.#takeTask()) {
+      if (task.job.kind === 'scan') this.#scansRunning--;
+      let result: ReaderResult | Error;
+      try {
+        result = runJob(this.#db, task.job);
+      } catch (error) {
+        if (error instanceof AssertionError) throw error;
+        result = toError(error);
+      }
+      task.done(result);
+    }
   }
 
   /** Resolves when no reader uses the database any more. Running jobs finish first. */
@@ -114,11 +141,7 @@ export class ReaderPool {
   #startReader(): Promise<Reader> {
     return new Promise((resolve, reject) => {
       const mailbox = Mailbox.create(this.#answers);
-      const worker = new Worker(new URL('./reader_thread.js', import.meta.url), {
-        workerData: { ...this.#settings, mailbox: mailbox.memory } satisfies ReaderSettings,
-        name: 'skerry-reader',
-        resourceLimits: { maxYoungGenerationSizeMb: readerYoungHeapMb },
-      });
+      const worker = this.#startThread({ ...this.#settings, mailbox: mailbox.memory });
       const reader: Reader = { worker, mailbox, task: null, idleSinceMs: performance.now() };
       this.#readers.add(reader);
       worker.once('exit', () => this.#readers.delete(reader));
@@ -207,4 +230,12 @@ export class ReaderPool {
 function send({ worker, mailbox }: Reader, job: ReaderJob | null): void {
   if (job?.kind !== 'get' || !mailbox.putGet(job)) worker.postMessage(job);
   mailbox.announceJob();
+}
+
+function startThread(settings: ReaderSettings): Worker {
+  return new Worker(new URL('./reader_thread.js', import.meta.url), {
+    workerData: settings,
+    name: 'skerry-reader',
+    resourceLimits: { maxYoungGenerationSizeMb: readerYoungHeapMb },
+  });
 }

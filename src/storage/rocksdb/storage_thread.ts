@@ -519,7 +519,7 @@ async function open(): Promise<Storage> {
   mkdirSync(settings.path, { recursive: true });
   const isNew = !existsSync(`${settings.path}/CURRENT`);
   const db = await binding.open(settings);
-  const readers = new ReaderPool({ binding: name, handle: db.handle });
+  const readers = new ReaderPool({ binding: name, handle: db.handle }, db);
   if (settings.alwaysUsesReaders === true) await readers.start();
   return new Storage(db, readers, settings, isNew);
 }
