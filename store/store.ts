@@ -102,6 +102,7 @@ export class Store {
     const historyChanged = (shardId: number): void => {
       this.logRetention.track(shardId);
       this.kv.history.shardChanged(shardId);
+      this.kv.watches.shardChanged(shardId);
     };
     this.replicas = new Replicas({
       ...parts,
@@ -110,7 +111,6 @@ export class Store {
       time: { runtime, clock, clusterVersion: parts.clusterVersion },
       changed: (shardId) => {
         this.session.shardChanged(shardId);
-        this.kv.watches.shardChanged(shardId);
         this.lockSweeper.track(shardId);
         historyChanged(shardId);
       },

@@ -9,6 +9,7 @@
  *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
  *   4  storage quotas and request rate limits of keyspaces
  *   5  a merge keeps the session watermarks of both shards; early rollback of transactions
+ *   6  standby keyspaces
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -29,7 +30,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 5 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 6 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -63,6 +64,9 @@ export const mergedSessionsVersion = 5;
 
 /** The first version in which a primary shard can roll a transaction back before its commit deadline. */
 export const earlyRollbackVersion = 5;
+
+/** The first version in which a keyspace can be a standby, or be frozen for a switchover. */
+export const mirrorVersion = 6;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -1,5 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { historyVersion } from '../../src/model/cluster_version.js';
+import { historyVersion, mirrorVersion } from '../../src/model/cluster_version.js';
+import { compareClaims } from '../../src/model/mirror_state.js';
+import type { MirrorCommand } from '../../src/net/gen/skerry/v1/mirror.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
@@ -33,6 +35,7 @@ import type { ShardOperation } from '../kv/shard_operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
 import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
+import { checkComplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -40,6 +43,7 @@ import { proposeAdmin, proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import type { LockConflict } from '../transactions/lock_table.js';
+import type { WriteOutcome } from '../shard/write_outcome.js';
 import { changePageBytesMax, changeWaitMsMax, holdIdLengthMax, holdsMax } from './limits.js';
 import { positionHeadBytes } from './log_rows.js';
 import { type ChangePage, readChanges } from './read_changes.js';
@@ -83,7 +87,7 @@ class ChangeWaiters implements ChangeListener {
 
 /**
  * Serves the history operations of the shards that this store leads: closing revisions, changing the
- * retention and the holds, and reading the change log.
+ * retention, the holds and the mirroring state, and reading the change log.
  *
  * A feed is a sequence of long polls that read from the log. The store keeps nothing for a consumer between
  * two requests, so a slow one costs no memory. A poll does not involve Raft and lets its shard hibernate.
@@ -120,6 +124,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       case 'release':
         return keyspacePermissions.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
       case 'setRetention':
+      case 'mirror':
         return keyspacePermissions.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
     }
   }
@@ -142,6 +147,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     if (request.$case === 'status') this.#status(call, op, request.value);
     else if (request.$case === 'close') this.#close(call, op, request.value);
     else if (request.$case === 'read') this.#poll(call, op, request.value);
+    else if (request.$case === 'mirror') this.#mirror(call, op, request.value);
     else this.#configure(call, op, request);
   }
 
@@ -174,6 +180,8 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
           : invalidArgument('ttl_ms', 'OUT_OF_RANGE', `a hold must last 1 to ${holdTtlMsMax} ms`);
       case 'release':
         return checkHoldId(request.value);
+      case 'mirror':
+        return checkMirrorCommand(request.value, this.#options);
       case 'status':
         return null;
     }
@@ -187,7 +195,10 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     const finish = (): void => {
       existing ??= waitsForLocks ? writeLocksIn(machine, op) : [];
       const lock = existing.find((one) => machine.locks.has(one));
-      if (lock === undefined) this.#respond(call, op);
+      // Snapshots and feeds begin with the request that waits for locks.
+      const incomplete = waitsForLocks ? checkComplete(machine.state.mirror) : null;
+      if (incomplete !== null) call.fail(incomplete);
+      else if (lock === undefined) this.#respond(call, op);
       else batcher.waitForLock(read, lock);
     };
     const read: ShardRead = { call, engineKeys: [], finish };
@@ -225,6 +236,14 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     };
     const command = { nowMs: machine.nextTimeMs(), change };
     proposeAdmin(group, { $case: 'history', value: command }, whenApplied(call, applied));
+  }
+
+  #mirror(call: KvCall, op: HistoryRequest, value: MirrorCommand): void {
+    const applied = ({ kind }: WriteOutcome): void => {
+      if (kind === 'refused') call.fail(serverIsBusy('shard_merging', busyRetryAfterMs));
+      else this.#respond(call, op);
+    };
+    proposeAdmin(call.group, { $case: 'mirror', value }, whenApplied(call, applied));
   }
 
   /** Waits until there is something to report, or until the request's waiting time has passed. */
@@ -348,6 +367,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       logFrom: history?.logFrom,
       retainMs: history?.retainMs ?? 0,
       holds: history?.holds.length ?? 0,
+      mirror: op.request.$case === 'read' ? undefined : (machine.state.mirror ?? undefined),
       ...page,
     };
     call.complete(ResultKind.history, encodeGenerated(HistoryResult, result));
@@ -361,18 +381,32 @@ export function checkHistoryVersion({ clusterVersion }: Pick<StoreParts, 'cluste
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
 }
 
+function checkMirrorCommand(
+  { claim, record }: MirrorCommand,
+  { clusterVersion }: Pick<StoreParts, 'clusterVersion'>,
+): TypedError | null {
+  const { active, required } = clusterVersion.current;
+  if (active < mirrorVersion) {
+    if (required >= mirrorVersion) return serverIsBusy('cluster_version', busyRetryAfterMs);
+    const problem = `a mirror needs cluster version ${mirrorVersion}, but the cluster has version ${active}`;
+    return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
+  }
+  const isValid = (claim?.sessionId ?? 0) > 0 && (record === undefined || compareClaims(record.claim, claim) === 0);
+  return isValid ? null : invalidArgument('claim', 'MALFORMED', 'a command and its record must have the same claim');
+}
+
 function checkHoldId(id: string): TypedError | null {
   if (id.length > 0 && id.length <= holdIdLengthMax) return null;
   return invalidArgument('id', 'OUT_OF_RANGE', `the id of a hold must have 1 to ${holdIdLengthMax} characters`);
 }
 
 /** Returns the error if the shard's log does not have every change above a revision. */
-function checkLog({ state: { history }, shardId }: ShardStateMachine, after: number): TypedError | null {
+function checkLog({ state: { history, mirror }, shardId }: ShardStateMachine, after: number): TypedError | null {
   if (history === null) {
     const remedy = 'turn it on with `skerry keyspace history set NAME --retain 24h`';
     return failedPrecondition('HISTORY_OFF', `shard ${shardId} keeps no history of its changes: ${remedy}`);
   }
-  if (after >= history.logFrom) return null;
+  if (after >= history.logFrom) return checkComplete(mirror);
   const problem = `the changes after ${formatRevisionTime(after)} are no longer available`;
   const window = `the history of shard ${shardId} begins at ${formatRevisionTime(history.logFrom)}`;
   return failedPrecondition('CURSOR_EXPIRED', `${problem}; ${window}: start again from a snapshot`);
@@ -387,10 +421,13 @@ function writeLocksIn({ locks, shardKeys }: ShardStateMachine, span: KeySpan): L
 }
 
 /** All history commands are idempotent, so the client retries one whose outcome is unknown. */
-function whenApplied(call: KvCall, applied: () => void): (outcome: ProposalOutcome) => void {
+function whenApplied(
+  call: KvCall,
+  applied: (result: WriteOutcome) => void,
+): (outcome: ProposalOutcome<WriteOutcome>) => void {
   return (outcome) => {
     if (outcome.status !== 'applied') {
       call.fail(droppedError(call, outcome.status === 'dropped' ? outcome.reason : 'notLeader', outcome.leaderId));
-    } else if (!call.isDone) applied();
+    } else if (!call.isDone) applied(outcome.result);
   };
 }

@@ -15,6 +15,7 @@ import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadli
 import { checkSpan } from '../kv/kv_checks.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs } from '../limits.js';
+import { isIncomplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { tryDecode as tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
@@ -133,7 +134,7 @@ export class ReadSnapshots {
     const machines = replicas.ranges
       .overlapping(keyspaceId, span.startKey, span.endKey, Infinity)
       .flatMap(({ shardId }) => replicas.machine(shardId) ?? [])
-      .filter(({ phase }) => phase === 'normal');
+      .filter(({ phase, state }) => phase === 'normal' && !isIncomplete(state.mirror));
     this.#open.set(name, {
       view,
       parts: machines.map((machine) => new SnapshotPart(machine, span, this.#budget)),

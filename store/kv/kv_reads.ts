@@ -13,6 +13,7 @@ import {
 } from '../../src/net/wire/kv_codec.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { fetchBytesMax } from '../limits.js';
+import { isIncomplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import { proposeWrite } from '../shard/own_proposals.js';
@@ -90,7 +91,7 @@ export class KvReads {
    * Returns the rows for the fast path, or null if it does not apply. The buffers must be used immediately.
    */
   cachedRows(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
-    if (machine.phase !== 'normal') return null;
+    if (machine.phase !== 'normal' || isIncomplete(machine.state.mirror)) return null;
     const horizon = this.#proveBound(op, machine, group);
     if (op.consistency !== Consistency.STALE && horizon === undefined && !group.readsNow()) return null;
     const found = this.#replicas.engine.getNow(engineKeys, fetchBytesMax);
@@ -136,6 +137,7 @@ export class KvReads {
     const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
       machine.phase === 'normal' &&
+      !isIncomplete(machine.state.mirror) &&
       getEpoch(machine.shard).version === getEpoch(shard).version &&
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;

@@ -14,6 +14,7 @@ import {
 import { lateCommitToResult, statusToResult } from '../../src/net/wire/transaction_status.js';
 import { immediateResultsMax } from '../limits.js';
 import type { LoadMeter } from '../load_meter.js';
+import { mirrorError } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { writeWeight } from '../shard/write_effects.js';
@@ -210,6 +211,8 @@ function encodeWriteResponse(
       return encodeWriteResult({ ...emptyWriteResult, ...result, applied: true });
     case 'counterFailed':
       return counterError(result);
+    case 'mirrored':
+      return mirrorError(result.reason);
     case 'sessionExpired':
       return sessionExpired(result.sessionId);
     case 'removed':

@@ -17,6 +17,7 @@ import { ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { dropChanges } from '../history/shard_history.js';
+import { markDamaged } from '../mirror/shard_mirror.js';
 
 /**
  * Unsafe recovery: a shard that has permanently lost its quorum restarts from one surviving replica (`skerry
@@ -186,6 +187,9 @@ export class ReplicaRecovery {
       // The lost majority may have delivered changes that this replica lacks, so all cursors must expire.
       state.clock.advancePast(Math.max(state.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
       state.setHistory(dropChanges(state.history, state.clock.revision));
+    }
+    state.setMirror(markDamaged(state.mirror));
+    if (state.history !== null || state.mirror !== null) {
       for (const [id, row] of state.rows()) batch.put(sessionKey(shardId, id), encodeSessionRecord(row));
     }
     await replicas.engine.write(batch);

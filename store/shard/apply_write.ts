@@ -5,8 +5,9 @@ import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
+import { findMirrorRejection, recordProgress } from '../mirror/shard_mirror.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
-import { highestStepRevision, isIdempotent } from '../transactions/keyed_step.js';
+import { highestStepRevision, isIdempotent, takesLocks } from '../transactions/keyed_step.js';
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
 import type { AppliedChanges } from './applied_changes.js';
 import { isRoutedBeforeMerge } from './merge_rules.js';
@@ -49,6 +50,13 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const verdict = sessions.deduplicate(command, write);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  const { mirror } = shard.state;
+  const reason = findMirrorRejection(mirror, write, ctx.stamp.clusterVersion);
+  if (reason !== null) {
+    // A delayed copy of this write must not be applied after a promotion.
+    sessions.record(command, index, null);
+    return { kind: 'mirrored', reason };
+  }
   if (step !== null || !locks.isEmpty) {
     const blocker = findWriteBlocker(write, ranges, shard.state, ctx);
     if (blocker !== null) return blocker;
@@ -61,6 +69,9 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   // The client may already have been told that this write failed.
   if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
   const findings = applyMutations(shard, write, ranges, ctx);
+  if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {
+    shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs));
+  }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
   sessions.record(command, index, written);
   return written;

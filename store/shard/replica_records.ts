@@ -73,6 +73,7 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
   if (
     record.reports.length > 0 ||
     record.history !== undefined ||
+    record.mirror !== undefined ||
     record.keyWatermarks.length + record.rollbacks.length > 0
   )
     return Buffer.from(SessionRecord.encode(record).finish());

@@ -2,6 +2,8 @@ import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { ShardHistory } from '../../src/net/gen/skerry/v1/history.js';
 import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import type { ShardMirror } from '../../src/net/gen/skerry/v1/mirror.js';
+import { mergeMirrors } from '../mirror/shard_mirror.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
 import { RollbackRecords } from '../transactions/rollback_records.js';
@@ -11,7 +13,7 @@ import { mergeSessions } from './session_merge.js';
 import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
 import { mergeClocks, ShardClock } from './shard_clock.js';
 
-/** Row id of the clock, `mayExpire`, rollback records and forgotten session ids. No session has id 0. */
+/** Row id of the clock, forgotten session ids and other small state. No session has id 0. */
 export const headerRowId = 0;
 /** Row id of the history, which changes rarely. It is above every session id that a client can send. */
 export const historyRowId = 2 ** 63;
@@ -31,6 +33,7 @@ export class ShardState {
   #clock: ShardClock;
   #sessions: SessionTable;
   #history: ShardHistory | null;
+  #mirror: ShardMirror | null;
   #mayExpire: boolean;
   /** The revision in the stored header. Every change to the clock raises the revision. */
   #storedRevision: number;
@@ -46,6 +49,7 @@ export class ShardState {
     this.#clock = new ShardClock(header);
     this.#storedRevision = header.clock;
     this.#mayExpire = header.mayExpire;
+    this.#mirror = header.mirror ?? null;
     this.#history = sessions.get(historyRowId)?.history ?? null;
     sessions.delete(headerRowId);
     sessions.delete(historyRowId);
@@ -68,6 +72,16 @@ export class ShardState {
   setHistory(history: ShardHistory | null): void {
     this.#isHistoryChanged ||= history !== this.#history;
     this.#history = history;
+  }
+
+  /** The shard's part in mirroring, or null if it has none (../mirror/shard_mirror.ts). */
+  get mirror(): ShardMirror | null {
+    return this.#mirror;
+  }
+
+  setMirror(mirror: ShardMirror | null): void {
+    this.#isHeaderChanged ||= mirror !== this.#mirror;
+    this.#mirror = mirror;
   }
 
   /** Whether the shard has ever had an entry with an expiry. */
@@ -139,6 +153,7 @@ export class ShardState {
     assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
     this.#storedRevision = this.#clock.revision;
     this.#mayExpire ||= source.#mayExpire;
+    this.#mirror = mergeMirrors(this.#mirror, source.#mirror);
     this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
@@ -166,6 +181,7 @@ export class ShardState {
       timeEpoch,
       mayExpire: this.#mayExpire,
       rollbacks,
+      mirror: this.#mirror ?? undefined,
     };
   }
 

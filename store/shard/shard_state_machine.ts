@@ -5,6 +5,7 @@ import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../sr
 import { ConfChangeContext, ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
 import type { HistoryCommand } from '../../src/net/gen/skerry/v1/history.js';
 import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { MirrorCommand } from '../../src/net/gen/skerry/v1/mirror.js';
 import type {
   ApplyContext,
   GroupSpec,
@@ -19,7 +20,8 @@ import type { Command, EntryStamp } from '../../src/net/wire/entry_codec.js';
 import { LeaderClock } from '../clock/leader_clock.js';
 import { TtlIndexer } from '../expiry/ttl_index.js';
 import { ChangeLogWriter } from '../history/log_rows.js';
-import { applyHistoryCommand, listStreams } from '../history/shard_history.js';
+import { applyHistoryCommand, dropChanges, listStreams } from '../history/shard_history.js';
+import { applyMirrorCommand, isIncomplete } from '../mirror/shard_mirror.js';
 import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
@@ -395,7 +397,22 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
         return { kind: 'repairTime' };
       case 'history':
         return this.#applyHistory(command.value, ctx);
+      case 'mirror':
+        return this.#applyMirror(command.value, ctx);
     }
+  }
+
+  #applyMirror(command: MirrorCommand, ctx: ApplyContext): WriteOutcome {
+    if (this.isMerging) return { kind: 'refused', reason: 'merging' };
+    const state = this.#state;
+    const { clock, history, mirror } = state;
+    const { revision } = clock;
+    clock.tick(ctx.stamp);
+    state.setMirror(applyMirrorCommand(mirror, command, clock.timeMs));
+    // The log of a copy passes through inconsistent states, so no feed may read it.
+    if (history !== null && isIncomplete(mirror)) state.setHistory(dropChanges(history, revision));
+    this.#host.historyChanged(this.shardId);
+    return { kind: 'changed', shard: this.#current };
   }
 
   #applyHistory(command: HistoryCommand, ctx: ApplyContext): WriteOutcome {

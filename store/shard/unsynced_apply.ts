@@ -16,6 +16,7 @@ function isSelfContained(adminCommand: Buffer): boolean {
     case 'checksum':
     case 'expireSessions':
     case 'history':
+    case 'mirror':
       return true;
     case 'split':
     case 'prepareMerge':

@@ -8,6 +8,9 @@ import type { TransactionStatus } from '../../src/net/wire/transaction_status.js
 /** The Raft group of a shard. */
 export type ShardGroup = Group<WriteOutcome>;
 
+/** Why a shard of a mirrored keyspace rejects a write (../mirror/shard_mirror.ts). */
+export type MirrorRejection = 'standby' | 'frozen' | 'incomplete' | 'fenced';
+
 /** The `result` of an applied ProposalOutcome. The command had no effect unless its kind says otherwise. */
 export type WriteOutcome =
   /** The write was applied, now or by an earlier attempt. `findings` has the result of each mutation. */
@@ -19,6 +22,8 @@ export type WriteOutcome =
   /** The shard's range no longer holds the key: a split came first. */
   | { readonly kind: 'keyNotInShard'; readonly key: Buffer }
   | { readonly kind: 'sessionExpired'; readonly sessionId: number }
+  /** The keyspace is a standby or is frozen, or the write is from a mirror that has lost its claim. */
+  | { readonly kind: 'mirrored'; readonly reason: MirrorRejection }
   /** The key is locked by an unfinished transaction. */
   | ({ readonly kind: 'locked' } & LockConflict)
   /** A transaction missed its commit deadline. */

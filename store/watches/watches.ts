@@ -13,6 +13,7 @@ import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
+import { checkComplete } from '../mirror/shard_mirror.js';
 
 /**
  * Watches notify clients of changes to a range of keys.
@@ -123,7 +124,7 @@ export class Watches {
     if (this.#replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
     if (getEpoch(shard).version !== version || machine.isMerging) return epochNotMatch([shard]);
     const group = this.#replicas.group(shardId);
-    return group?.isLeader() === true ? null : leaderError(machine, group);
+    return group?.isLeader() === true ? checkComplete(machine.state.mirror) : leaderError(machine, group);
   }
 
   #getShardWatches(machine: ShardStateMachine, version: number): ShardWatches {

@@ -69,8 +69,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 6, required: 6 });
+    second.recordClusterVersion({ active: 7, required: 7 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 5, but the cluster has version 6/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 6, but the cluster has version 7/);
   },
 );

@@ -1,5 +1,5 @@
 import { assert, must } from '../../base/assert.js';
-import { partitioningHash } from '../../model/encoded_key.js';
+import { type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
 import {
@@ -12,21 +12,22 @@ import {
 } from './router/batch.js';
 import { SkerryError } from '../errors.js';
 import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from '../limits.js';
-import { DeleteRangeOperation } from './router/operation.js';
+import { DeleteRangeOperation, type WriteConditions } from './router/operation.js';
 import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
 
-/** Deletes a range shard by shard. Each completed part determines where the next one begins. */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { partitioning } = context.core.keyspace;
   const range = encodedRange(partitioning, bounds);
   if (range === null) return;
-  if (partitioning === partitioningHash && !hasHashTag(bounds.prefix)) {
-    await deleteFound(context, bounds);
-    return;
-  }
+  if (partitioning === partitioningHash && !hasHashTag(bounds.prefix)) await deleteFound(context, bounds);
+  else await deleteSpan(context, range);
+}
+
+/** Deletes encoded keys shard by shard. Each completed part determines where the next one begins. */
+export async function deleteSpan(context: BatchContext, range: KeySpan, conditions?: WriteConditions): Promise<void> {
   const { endKey } = range;
   for (let { startKey } = range, parts = 0; ; parts++) {
-    const part = start(context, startKey, endKey, false);
+    const part = start(context, startKey, endKey, false, conditions);
     context.core.submit(part.operation, context.signal, context.lane);
     const end = await part.result.catch((error: unknown) => {
       throw failureAfter(parts, error);
@@ -45,18 +46,24 @@ function failureAfter(parts: number, error: unknown): unknown {
 }
 
 /** Deletes one part and resolves with its end key. A part that turns out to span shards is split in two. */
-function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: boolean): BatchPart<Buffer> {
+function start(
+  context: BatchContext,
+  startKey: Buffer,
+  endKey: Buffer,
+  whole: boolean,
+  conditions: WriteConditions | undefined,
+): BatchPart<Buffer> {
   const { deadlineMs, consistency } = context;
   return makeSplittable<Buffer, DeleteRangeOperation>(
     context,
     (resolve, reject) => {
       const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
-      return new DeleteRangeOperation(init, endKey, whole, resolve);
+      return new DeleteRangeOperation(init, endKey, whole, resolve, conditions);
     },
     ({ key, end }, _groups, [first]) => {
       const at = must(first, 'the shard of the start').endKey;
       assert(at.length > 0, 'a shard follows');
-      return [start(context, key, at, true), start(context, at, end, true)];
+      return [start(context, key, at, true, conditions), start(context, at, end, true, conditions)];
     },
     (outcomes) => must(unwrapResults(outcomes).at(-1), 'the end of the remaining range'),
   );

@@ -19,6 +19,7 @@ import * as check from './arguments.js';
 import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { type ConnectOptions, toCoreOptions } from './connect_options.js';
 import { KeyspaceHistory } from './history/keyspace_history.js';
+import { MirrorAccess } from './history/mirror_access.js';
 import type { ClientMutation } from './mutations.js';
 import type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
@@ -42,12 +43,14 @@ const { noOptions } = check;
  */
 export class KeyspaceClient {
   readonly history: KeyspaceHistory;
+  readonly mirror: MirrorAccess;
   readonly #calls: Invoker;
   readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
 
   private constructor(calls: Invoker) {
     this.#calls = calls;
     this.history = new KeyspaceHistory(calls);
+    this.mirror = new MirrorAccess(calls);
   }
 
   static async connect(options: ConnectOptions, runnerOptions: RunnerOptions = {}): Promise<KeyspaceClient> {

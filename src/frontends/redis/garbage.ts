@@ -2,6 +2,7 @@ import { backoffMs, type DelayBounds } from '../../base/backoff.js';
 import { endOfPrefix } from '../../model/encoded_key.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../../base/runtime.js';
+import { isMirrorRejection } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { decodeHead, headTag } from './data/head.js';
 import {
@@ -67,6 +68,11 @@ export class GarbageCollector {
         this.#queuedPrefixes.shift();
         failures = 0;
       } catch (err) {
+        if (isMirrorRejection(err)) {
+          // The mirror may bring the collection back before a retry succeeds. A later sweep decides again.
+          this.#queuedPrefixes = [];
+          break;
+        }
         if (failures === 0 && !this.#isStopped)
           this.#logger.warn({ err }, 'failed to remove the elements of deleted keys; will retry');
         await sleep(this.#runtime, backoffMs(failures++, retryDelays, this.#runtime.random()));

@@ -2,6 +2,7 @@ import type { Logger } from '../../base/logger.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/index.js';
+import { isMirrorRejection } from '../../client/core/history/mirror_access.js';
 import { redisNodeRows } from '../../net/wire/frontend_rows.js';
 import { nodeRow, storeOfNodeRow } from './data/rows.js';
 import { nodeTtlMs, nodeRenewalMs } from './limits.js';
@@ -25,6 +26,8 @@ export class Nodes {
   readonly #stopping = new AbortController();
   #renewal: TimerHandle | null = null;
   #isFollowing = false;
+  /** True if the last renewal was rejected, because the keyspace is a standby or is frozen. */
+  #isReadOnly = false;
 
   constructor(own: Node, client: KeyspaceClient, runtime: Runtime, logger: Logger) {
     this.own = own;
@@ -60,17 +63,24 @@ export class Nodes {
     return found.sort((a, b) => a.storeId - b.storeId);
   }
 
-  /** True for the store that runs the cluster-wide work. Two stores may briefly both return true. */
+  /**
+   * True for the store that runs the cluster-wide work. Two stores may briefly both return true. On a standby
+   * none does, because a key that has expired there may still be renewed by the mirror.
+   */
   isFirst(): boolean {
-    return this.all()[0]?.storeId === this.own.storeId;
+    return !this.#isReadOnly && this.all()[0]?.storeId === this.own.storeId;
   }
 
   #renew(): void {
     const { storeId, address } = this.own;
     // The next renewal makes up for a failed one, because the TTL covers more than two intervals.
-    this.#client
-      .set(nodeRow(storeId), address, { expireInMs: nodeTtlMs, timeoutMs: nodeRenewalMs })
-      .catch((err: unknown) => this.#logger.debug({ err }, 'failed to announce the Redis address of this store'));
+    this.#client.set(nodeRow(storeId), address, { expireInMs: nodeTtlMs, timeoutMs: nodeRenewalMs }).then(
+      () => void (this.#isReadOnly = false),
+      (err: unknown) => {
+        this.#isReadOnly ||= isMirrorRejection(err);
+        this.#logger.debug({ err }, 'failed to announce the Redis address of this store');
+      },
+    );
   }
 
   async #follow(): Promise<void> {
@@ -85,7 +95,7 @@ export class Nodes {
       }
     } catch (err) {
       const expected = ['ABORTED', 'CLIENT_CLOSED', 'KEYSPACE_NOT_FOUND'];
-      const isExpected = err instanceof SkerryError && expected.includes(err.code);
+      const isExpected = (err instanceof SkerryError && expected.includes(err.code)) || isMirrorRejection(err);
       if (!isExpected) this.#logger.error({ err }, 'cannot track the Redis addresses of other stores');
       // The next watch reports only the entries that exist, so it would never remove an outdated address.
       for (const storeId of this.#addresses.keys()) if (storeId !== this.own.storeId) this.#addresses.delete(storeId);

@@ -12,6 +12,7 @@ import { checkWritable } from './data/version_checks.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
+import { incompleteReason, readOnlyReason } from '../../model/mirror_state.js';
 
 /** The errors that one command of a batch can cause by itself. */
 const commandErrorCodes: ReadonlySet<SkerryErrorCode> = new Set(['INVALID_ARGUMENT', 'QUOTA_EXCEEDED']);
@@ -216,7 +217,11 @@ export class SlotQueues {
     try {
       return await this.#transact(tasks, writesAhead, extend);
     } catch (error) {
-      const isClusterError = error instanceof SkerryError && !commandErrorCodes.has(error.code);
+      // On a standby, a write must not fail the reads that share its batch.
+      const isClusterError =
+        error instanceof SkerryError &&
+        !commandErrorCodes.has(error.code) &&
+        error.details['reason'] !== readOnlyReason;
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
       return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => toErrorReply(error));
@@ -287,6 +292,10 @@ export function toErrorReply(error: unknown): RedisError {
   if (error instanceof RedisError) return error;
   if (!(error instanceof SkerryError)) return new RedisError(`ERR internal error: ${String(error)}`);
   if (error.code === 'QUOTA_EXCEEDED') return new RedisError(`OOM command not allowed: ${error.message}`);
+  if (error.code === 'FAILED_PRECONDITION') {
+    if (error.details['reason'] === readOnlyReason) return new RedisError(`READONLY ${error.message}`);
+    if (error.details['reason'] === incompleteReason) return new RedisError(`LOADING ${error.message}`);
+  }
   if (error.details['limit'] === keyspaceRateLimit) return new RedisError(`TRYAGAIN ${error.message}`);
   const kinds: Partial<Record<SkerryErrorCode, string>> = { UNDETERMINED: 'UNDETERMINED', INVALID_ARGUMENT: 'ERR' };
   return new RedisError(`${kinds[error.code] ?? 'CLUSTERDOWN'} ${error.message}`);

@@ -48,6 +48,8 @@ export interface WriteCommand {
   readonly reservation?: number;
   /** The version of the shard for whose keys `ackedBelow` was computed. Absent or 0 if it is not stated. */
   readonly shardVersion?: number;
+  /** Marks a write of a mirror. It is empty or an encoded MirrorRecord. */
+  readonly mirror?: Buffer | undefined;
 }
 
 /** Empty lists that all writes share. */
@@ -69,11 +71,12 @@ const afterTag = (11 << 3) | 0;
 const isRecentTag = (15 << 3) | 0;
 const reservationTag = (12 << 3) | 0;
 const shardVersionTag = (13 << 3) | 0;
+const mirrorTag = (14 << 3) | 2;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
   const { checks = noChecks, report = false, transaction = null, rangeEnd = null, after = 0 } = command;
-  const { reservation = 0, shardVersion = 0 } = command;
+  const { reservation = 0, shardVersion = 0, mirror = null } = command;
   let size =
     numberFieldSize(command.sessionId) +
     numberFieldSize(command.sequence) +
@@ -86,7 +89,8 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     optionalBytesFieldSize(rangeEnd) +
     numberFieldSize(after) +
     numberFieldSize(reservation) +
-    numberFieldSize(shardVersion);
+    numberFieldSize(shardVersion) +
+    optionalBytesFieldSize(mirror);
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -111,6 +115,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   writer.numberField(afterTag, after);
   writer.numberField(reservationTag, reservation);
   writer.numberField(shardVersionTag, shardVersion);
+  writer.optionalBytesField(mirrorTag, mirror);
   return writer.finish();
 }
 
@@ -131,6 +136,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let after = 0;
   let reservation = 0;
   let shardVersion = 0;
+  let mirror: Buffer | undefined;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === sessionIdTag) sessionId = reader.varint();
@@ -147,6 +153,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === afterTag) after = reader.varint();
     else if (tag === reservationTag) reservation = reader.varint();
     else if (tag === shardVersionTag) shardVersion = reader.varint();
+    else if (tag === mirrorTag) mirror = reader.bytes();
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.
@@ -166,6 +173,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   if (rangeEnd !== undefined) command.rangeEnd = rangeEnd;
   if (after !== 0) command.after = after;
   if (reservation !== 0) command.reservation = reservation;
+  if (mirror !== undefined) command.mirror = mirror;
   return command;
 }
 

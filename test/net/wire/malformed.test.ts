@@ -71,9 +71,9 @@ t.test('a nested message cannot reach past its own end', (t) => {
 t.test('unknown fields of every wire type are skipped', (t) => {
   const unknown = Buffer.from([
     ...[((100 << 3) & 0x7f) | 0x80, 100 >> 4, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
-    ...[(14 << 3) | 1, 1, 2, 3, 4, 5, 6, 7, 8],
-    ...[(14 << 3) | 2, 3, 1, 2, 3],
-    ...[(14 << 3) | 5, 1, 2, 3, 4],
+    ...[(30 << 3) | 1, 1, 1, 2, 3, 4, 5, 6, 7, 8],
+    ...[(30 << 3) | 2, 1, 3, 1, 2, 3],
+    ...[(30 << 3) | 5, 1, 1, 2, 3, 4],
   ]);
   for (const sample of [samples['decodeWriteCommand'], wire.encodeWriteCommand({ ...command, mutations: [] })]) {
     const plain = sample ?? Buffer.alloc(0);

@@ -168,7 +168,7 @@ export abstract class Operation implements WireOp, WheelEntry {
 /** The fields of a write command other than its mutations and session data. */
 export type WriteConditions = Pick<
   WriteCommand,
-  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation'
+  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation' | 'mirror'
 >;
 const noConditions: WriteConditions = Object.freeze({});
 
@@ -287,8 +287,14 @@ export class DeleteRangeOperation extends WriteOperation {
    * An empty `end` means the end of the keyspace. With `whole`, the range is not clamped. `resolve`
    * receives the end of the range that was deleted.
    */
-  constructor(init: OperationInit, end: Buffer, whole: boolean, resolve: (end: Buffer) => void) {
-    super(init, whole ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
+  constructor(
+    init: OperationInit,
+    end: Buffer,
+    whole: boolean,
+    resolve: (end: Buffer) => void,
+    conditions = noConditions,
+  ) {
+    super(init, whole ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end), conditions);
     this.#end = end;
   }
 
@@ -302,7 +308,7 @@ export class DeleteRangeOperation extends WriteOperation {
 
   /** The store needs the whole requested range to authorize the deletion. */
   override get conditions(): WriteConditions {
-    return this.#rangeEnd === null ? super.conditions : { rangeEnd: this.#rangeEnd };
+    return this.#rangeEnd === null ? super.conditions : { ...super.conditions, rangeEnd: this.#rangeEnd };
   }
 
   override encode(session: Session): void {

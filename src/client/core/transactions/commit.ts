@@ -20,6 +20,8 @@ export interface CommitRequest {
   readonly after?: number | undefined;
   /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), if it has one. */
   readonly reservation?: number | undefined;
+  /** See WriteCommand. */
+  readonly mirror?: Buffer | undefined;
   /**
    * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
    * an entry that is created and deleted in between.
@@ -43,7 +45,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
     ...checks.map(({ key }) => toBatchItem(core, key, null)),
   ];
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
-  const conditions = { checks, report, after, reservation };
+  const conditions = { checks, report, after, reservation, mirror: request.mirror };
   const isLarge = isLargeCommit(request);
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 

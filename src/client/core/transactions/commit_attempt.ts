@@ -254,10 +254,10 @@ export class CommitAttempt {
    * Rejects with a SkerryError.
    */
   #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep): Promise<WriteResult> {
-    const { report, reservation } = this.#content;
+    const { report, reservation, mirror } = this.#content;
     const [key = this.#write.key, ...moreKeys] = keys;
     return new Promise((resolve, reject) => {
-      const conditions = { checks: part?.checks ?? [], report, reservation, transaction: encodeStep(step) };
+      const conditions = { checks: part?.checks ?? [], report, reservation, mirror, transaction: encodeStep(step) };
       const init = stepInit(key, this.#write.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
       this.#port.submit(this.#lastStep, undefined, step.$case === 'commit' ? 'commit' : 'noWait');

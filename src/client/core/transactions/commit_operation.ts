@@ -48,8 +48,8 @@ export class CommitOperation extends SuspendableWrite {
 
   override onSuspended(groups: KeyGroups, router: SuspendingRouter): void {
     if (this.#coordinator === null) {
-      const { checks = [], report = false, after = 0, reservation = 0 } = this.conditions;
-      const content = { mutations: this.mutations, checks, report, after, reservation, ...this.#extras };
+      const { checks = [], report = false, after = 0, reservation = 0, mirror } = this.conditions;
+      const content = { mutations: this.mutations, checks, report, after, reservation, mirror, ...this.#extras };
       this.#coordinator = new Coordinator(this.#port, router, this, content);
     }
     void this.#coordinator.attempt(groups);

@@ -50,6 +50,8 @@ export interface WriteContent extends CommitExtras {
   readonly after: number;
   /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), or 0 if it has none. */
   readonly reservation: number;
+  /** See WriteCommand. A shard stores the record only at the commit point. */
+  readonly mirror?: Buffer | undefined;
 }
 
 /** One command of a write, with the indexes of its mutations and checks in the whole write. */

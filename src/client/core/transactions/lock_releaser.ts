@@ -28,6 +28,8 @@ export class LockReleaser {
   #forgotten: Settlement[] = [];
   /** Transactions in progress and their pending cleanup. */
   readonly #unfinished = new Set<Promise<unknown>>();
+  /** The resolution of key locks that was started last. */
+  #lastResolution: Promise<unknown> = Promise.resolve();
 
   constructor(port: TransactionPort) {
     this.#port = port;
@@ -42,7 +44,14 @@ export class LockReleaser {
       });
     const [first, second] = groups;
     if (first === undefined) return Promise.resolve(true);
-    return this.track(second === undefined ? resolveGroup(first) : allSucceed(groups, largePreparesMax, resolveGroup));
+    const resolution = second === undefined ? resolveGroup(first) : allSucceed(groups, largePreparesMax, resolveGroup);
+    this.#lastResolution = resolution;
+    return this.track(resolution);
+  }
+
+  /** Waits until the key locks of the last transaction are resolved, but not for its record. */
+  async waitUntilUnlocked(): Promise<void> {
+    await this.#lastResolution;
   }
 
   /** Releases range locks. See ReleaseStep in kv.proto for `revision` and `clock`. */

@@ -6,6 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
+import { MirrorCommand, ShardMirror } from './mirror.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -34,7 +35,9 @@ export interface HistoryOp {
     | { $case: 'setRetention'; value: number }
     | { $case: 'hold'; value: TakeHold } //
     /** Releases the hold with this id. */
-    | { $case: 'release'; value: string }
+    | { $case: 'release'; value: string } //
+    /** Changes the mirroring state. It needs cluster version 6. */
+    | { $case: 'mirror'; value: MirrorCommand }
     | undefined;
 }
 
@@ -81,6 +84,8 @@ export interface HistoryResult {
   position: Uint8Array;
   /** True if the log has further resolved changes. */
   more: boolean;
+  /** The mirroring state, if the shard has one. It is left out of the answer to ReadChanges. */
+  mirror?: ShardMirror | undefined;
 }
 
 /** ChangeRecord is one change. Without `row` and `end_key`, it deletes the key. */
@@ -247,6 +252,9 @@ export const HistoryOp: MessageFns<HistoryOp> = {
       case 'release':
         writer.uint32(74).string(message.request.value);
         break;
+      case 'mirror':
+        MirrorCommand.encode(message.request.value, writer.uint32(82).fork()).join();
+        break;
     }
     return writer;
   },
@@ -336,6 +344,14 @@ export const HistoryOp: MessageFns<HistoryOp> = {
             message.request = { $case: 'release', value: reader.string() };
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.request = { $case: 'mirror', value: MirrorCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -390,6 +406,12 @@ export const HistoryOp: MessageFns<HistoryOp> = {
       case 'release': {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: 'release', value: object.request.value };
+        }
+        break;
+      }
+      case 'mirror': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'mirror', value: MirrorCommand.fromPartial(object.request.value) };
         }
         break;
       }
@@ -593,6 +615,7 @@ function createBaseHistoryResult(): HistoryResult {
     resolved: 0,
     position: new Uint8Array(0),
     more: false,
+    mirror: undefined,
   };
 }
 
@@ -630,6 +653,9 @@ export const HistoryResult: MessageFns<HistoryResult> = {
     }
     if (message.more !== false) {
       writer.uint32(88).bool(message.more);
+    }
+    if (message.mirror !== undefined) {
+      ShardMirror.encode(message.mirror, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -735,6 +761,14 @@ export const HistoryResult: MessageFns<HistoryResult> = {
             message.more = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.mirror = ShardMirror.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -763,6 +797,8 @@ export const HistoryResult: MessageFns<HistoryResult> = {
     message.resolved = object.resolved ?? 0;
     message.position = object.position ?? new Uint8Array(0);
     message.more = object.more ?? false;
+    message.mirror =
+      object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
     return message;
   },
 };

@@ -17,6 +17,7 @@ import {
   ShardHistory,
 } from './history.js';
 import { Epoch, Replica, Shard } from './meta.js';
+import { MirrorCommand, ShardMirror } from './mirror.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -329,6 +330,11 @@ export interface WriteCommand {
    * has absorbed another one since then rejects the write with EpochNotMatch.
    */
   shardVersion?: number | undefined;
+  /**
+   * Marks a write of a mirror, which is applied only if its session holds the claim on a standby. Unless it is
+   * empty, it is a MirrorRecord that is stored with the write. It needs cluster version 6.
+   */
+  mirror?: Uint8Array | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/protocol.md. */
@@ -560,7 +566,9 @@ export interface AdminCommand {
     | { $case: 'repairTime'; value: RepairTimeCommand } //
     /** Cluster version 3. */
     | { $case: 'expireSessions'; value: ExpireSessionsCommand }
-    | { $case: 'history'; value: HistoryCommand }
+    | { $case: 'history'; value: HistoryCommand } //
+    /** Cluster version 6. */
+    | { $case: 'mirror'; value: MirrorCommand }
     | undefined;
 }
 
@@ -701,6 +709,8 @@ export interface SessionRecord {
   keyWatermarks: KeyWatermark[];
   /** Session 0: the transactions that were rolled back before their deadline (cluster version 5). */
   rollbacks: RollbackRecord[];
+  /** Session 0: the mirroring state (cluster version 6). */
+  mirror?: ShardMirror | undefined;
 }
 
 /** RollbackRecord makes a primary shard reject the commit of a transaction. */
@@ -2758,6 +2768,7 @@ function createBaseWriteCommand(): WriteCommand {
     after: 0,
     reservation: undefined,
     shardVersion: undefined,
+    mirror: undefined,
   };
 }
 
@@ -2808,6 +2819,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.shardVersion !== undefined) {
       writer.uint32(104).uint64(message.shardVersion);
+    }
+    if (message.mirror !== undefined) {
+      writer.uint32(114).bytes(message.mirror);
     }
     return writer;
   },
@@ -2947,6 +2961,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.shardVersion = longToNumber(reader.uint64());
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.mirror = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2981,6 +3003,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.after = object.after ?? 0;
     message.reservation = object.reservation ?? undefined;
     message.shardVersion = object.shardVersion ?? undefined;
+    message.mirror = object.mirror ?? undefined;
     return message;
   },
 };
@@ -4662,6 +4685,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'history':
         HistoryCommand.encode(message.command.value, writer.uint32(82).fork()).join();
         break;
+      case 'mirror':
+        MirrorCommand.encode(message.command.value, writer.uint32(98).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4751,6 +4777,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'history', value: HistoryCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.command = { $case: 'mirror', value: MirrorCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4820,6 +4854,12 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'history': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'history', value: HistoryCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'mirror': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'mirror', value: MirrorCommand.fromPartial(object.command.value) };
         }
         break;
       }
@@ -5552,6 +5592,7 @@ function createBaseSessionRecord(): SessionRecord {
     history: undefined,
     keyWatermarks: [],
     rollbacks: [],
+    mirror: undefined,
   };
 }
 
@@ -5627,6 +5668,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     for (const v of message.rollbacks) {
       RollbackRecord.encode(v!, writer.uint32(138).fork()).join();
+    }
+    if (message.mirror !== undefined) {
+      ShardMirror.encode(message.mirror, writer.uint32(146).fork()).join();
     }
     return writer;
   },
@@ -5830,6 +5874,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.rollbacks.push(RollbackRecord.decode(reader, reader.uint32()));
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.mirror = ShardMirror.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5865,6 +5917,8 @@ export const SessionRecord: MessageFns<SessionRecord> = {
       object.history !== undefined && object.history !== null ? ShardHistory.fromPartial(object.history) : undefined;
     message.keyWatermarks = object.keyWatermarks?.map((e) => KeyWatermark.fromPartial(e)) || [];
     message.rollbacks = object.rollbacks?.map((e) => RollbackRecord.fromPartial(e)) || [];
+    message.mirror =
+      object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
     return message;
   },
 };

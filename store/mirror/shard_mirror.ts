@@ -1,0 +1,108 @@
+import { mirrorVersion } from '../../src/model/cluster_version.js';
+import {
+  compareClaims,
+  compareRecords,
+  fencedReason,
+  incompleteReason,
+  isStandby,
+  isWritable,
+  readOnlyReason,
+} from '../../src/model/mirror_state.js';
+import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import { type MirrorCommand, MirrorRecord, MirrorRole, type ShardMirror } from '../../src/net/gen/skerry/v1/mirror.js';
+import { tryDecode } from '../shard/own_proposals.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+import type { MirrorRejection } from '../shard/write_outcome.js';
+
+/**
+ * The rules for a shard of a mirrored keyspace (src/tools/mirror/mirror.ts has the overview). The state is
+ * replicated and immutable, and null in a keyspace that was never mirrored.
+ *
+ * Writes are checked when they are applied, so the log orders each write before or after a change of the
+ * role, whichever client or leader it came from (INV-72).
+ */
+
+export function applyMirrorCommand(
+  before: ShardMirror | null,
+  { claim, record, release }: MirrorCommand,
+  timeMs: number,
+): ShardMirror | null {
+  if (compareClaims(claim, before?.claim) < 0) return before;
+  const claimed = { record: undefined, recordedAtMs: 0, ...before, claim, claimedAtMs: release ? 0 : timeMs };
+  return storeRecord(claimed, record, timeMs);
+}
+
+/** Stores the record that a write of the mirror carries, if it has one. */
+export function recordProgress(mirror: ShardMirror, encoded: Buffer, timeMs: number): ShardMirror {
+  // The decoder returns views, which would keep the whole log entry in memory.
+  return storeRecord(mirror, tryDecode(MirrorRecord, Buffer.from(encoded)), timeMs);
+}
+
+function storeRecord(mirror: ShardMirror, record: MirrorRecord | undefined, timeMs: number): ShardMirror {
+  const isNewer = compareClaims(record?.claim, mirror.claim) === 0 && compareRecords(record, mirror.record) > 0;
+  return isNewer ? { ...mirror, record, recordedAtMs: timeMs } : mirror;
+}
+
+/** A merged shard keeps the higher claim and the newer record, so neither goes back for any key. */
+export function mergeMirrors(target: ShardMirror | null, source: ShardMirror | null): ShardMirror | null {
+  if (target === null || source === null) return target ?? source;
+  const { claim, claimedAtMs } = compareClaims(source.claim, target.claim) > 0 ? source : target;
+  const { record, recordedAtMs } = compareRecords(source.record, target.record) > 0 ? source : target;
+  return { claim, claimedAtMs, record, recordedAtMs };
+}
+
+/** Returns the state of a shard that may have lost the end of its log in an unsafe recovery. */
+export function markDamaged(mirror: ShardMirror | null): ShardMirror | null {
+  if (mirror?.record === undefined || !isStandby(mirror.record)) return mirror;
+  // The next epoch fences a running mirror, which would otherwise overwrite the mark.
+  const claim = { epoch: (mirror.claim?.epoch ?? 0) + 1, sessionId: 0 };
+  return { ...mirror, claim, record: { ...mirror.record, isDamaged: true } };
+}
+
+export function isIncomplete(mirror: ShardMirror | null): boolean {
+  return mirror?.record?.role === MirrorRole.COPYING;
+}
+
+/** Steps that only finish a transaction are never checked, so its locks are always resolved. */
+export function findMirrorRejection(
+  mirror: ShardMirror | null,
+  { command, mutations, step }: ShardWrite,
+  clusterVersion: number,
+): MirrorRejection | null {
+  // Earlier releases ignore the field, and all replicas must apply an entry alike.
+  if (command.mirror !== undefined && clusterVersion >= mirrorVersion) {
+    const isHolder = command.sessionId !== 0 && command.sessionId === mirror?.claim?.sessionId;
+    return isHolder && isStandby(mirror.record) ? null : 'fenced';
+  }
+  if (mirror === null || isWritable(mirror.record)) return null;
+  if (isIncomplete(mirror)) return 'incomplete';
+  // A transaction that only reads still validates and locks its keys.
+  const commit = step?.content.$case === 'commit' ? step.content.value : undefined;
+  if (mutations.length + (commit?.keys.length ?? 0) === 0 && commit?.span === undefined) return null;
+  return mirror.record?.role === MirrorRole.FROZEN ? 'frozen' : 'standby';
+}
+
+const errors: Readonly<Record<MirrorRejection, readonly [reason: string, message: string]>> = {
+  standby: [
+    readOnlyReason,
+    'the keyspace is a read-only standby: write to its source, or make it writable with `skerry mirror promote`',
+  ],
+  frozen: [
+    readOnlyReason,
+    'the keyspace is read-only because of a switchover: write to its standby once `skerry mirror promote` has finished',
+  ],
+  incomplete: [
+    incompleteReason,
+    'the keyspace is a standby whose copy is not complete: use its source, and see `skerry mirror status`',
+  ],
+  fenced: [fencedReason, 'another mirror or a promotion has taken over the standby'],
+};
+
+export function mirrorError(rejection: MirrorRejection): TypedError {
+  return failedPrecondition(...errors[rejection]);
+}
+
+/** Returns the error if the shard must not be read. */
+export function checkComplete(mirror: ShardMirror | null): TypedError | null {
+  return isIncomplete(mirror) ? mirrorError('incomplete') : null;
+}
