@@ -466,3 +466,6 @@ export const rateReserveShare = 0.05;
  * zeros when it starts.
  */
 export const logSegmentBytes = 8 * 1024 * 1024;
+
+/** The lag of a standby keyspace above which `cluster health` warns, like SkerryMirrorLagging. */
+export const mirrorLagWarningMs = 60_000;

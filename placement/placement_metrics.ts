@@ -8,6 +8,7 @@ import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { countUnhealthyShards } from './view/shard_health.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
+import { mirrorReports } from './view/mirror_reports.js';
 import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
@@ -95,6 +96,7 @@ export function placementRegistry(member: PlacementMember): Registry {
   storeMetrics(createMeter(registry, 'skerry_placement'), member);
   keyspaceMetrics(createMeter(registry, 'skerry_placement'), member);
   limitMetrics(createMeter(registry, 'skerry_placement'), member);
+  mirrorMetrics(createMeter(registry, 'skerry_placement'), member);
   return registry;
 }
 
@@ -172,4 +174,26 @@ function replicasByStore({ state, leaders }: PlacementMember): LabelledValues {
       [{ store, role: 'leader' }, leaders.countOn(storeId)],
     ];
   });
+}
+
+/** The lag is computed at scrape time, so it keeps growing if a mirror stops reporting. */
+function mirrorMetrics({ gauge }: Meter, member: PlacementMember): void {
+  gauge(
+    'mirror_lag_seconds',
+    'Time since the latest point up to which a standby keyspace is complete, by keyspace.',
+    () =>
+      mirrorReports(member.state).flatMap(({ keyspace, report: { completeAtMs } }) =>
+        completeAtMs === null
+          ? []
+          : [[{ keyspace }, Math.max(0, member.options.runtime.wallMs() - completeAtMs) / 1000] as const],
+      ),
+    ['keyspace'],
+  );
+  gauge(
+    'mirror_incomplete',
+    '1 while a standby keyspace is being copied and cannot be read or promoted, by keyspace.',
+    () =>
+      mirrorReports(member.state).map(({ keyspace, report }) => [{ keyspace }, report.completeAtMs === null ? 1 : 0]),
+    ['keyspace'],
+  );
 }

@@ -51,6 +51,7 @@ const allowedImports = {
   ],
   'src/frontends/deno_kv': [...codecs, 'src/access', 'src/net/transport', 'src/client'],
   'src/tools/backup': [...network, 'src/storage', 'src/client'],
+  'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
   'src/tools/certificates': contract,
   'src/tools/local_cluster': [...contract, 'src/client', 'src/tools/certificates'],
   'src/tools/salvage': [...servers, 'src/tools/backup', 'src/compat/migration.js'],

@@ -64,13 +64,30 @@ backup:
   nodeSelector: {}
   tolerations: []
 
+# Mirrors that keep standby keyspaces in this cluster (docs/sites.md). Each keyspace gets a Deployment.
+mirror:
+  keyspaces: []
+  # The placement members of the source cluster, as a list of host:port. Its stores must be reachable too.
+  source: []
+  # A Secret with tls.crt, tls.key and ca.crt for the source cluster.
+  sourceTlsSecret: ''
+  # A Secret with environment variables, such as SKERRY_SOURCE_TOKEN.
+  environmentSecret: ''
+  # Further pods wait, and one takes over if the first stops.
+  replicas: 1
+  # More arguments of `skerry mirror run`, such as [--recopy].
+  extraArgs: []
+  resources: { requests: { cpu: 250m, memory: 512Mi } }
+  nodeSelector: {}
+  tolerations: []
+
 tls:
   # The cert-manager issuer of the certificates. It must support URI SANs, as a CA issuer does.
   issuer: { name: '', kind: Issuer }
   # Alternatively, name Secrets with tls.crt, tls.key and ca.crt. docs/security.md lists their requirements.
   # `metrics` is the client certificate of Prometheus, for serviceMonitor. Default: RELEASE-metrics-tls.
-  # `backup` is the client certificate of the backup job.
-  secrets: { placement: '', store: '', metrics: '', backup: '' }
+  # `backup` and `mirror` are the client certificates of the backup job and of the mirrors.
+  secrets: { placement: '', store: '', metrics: '', backup: '', mirror: '' }
   # Alternatively, disable TLS. Anyone who can reach a port then has full control of the cluster.
   insecure: false
 

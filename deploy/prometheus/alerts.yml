@@ -118,6 +118,16 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'the archive at {{ $labels.destination }} is {{ $value | humanizeDuration }} behind' }
+      - alert: SkerryMirrorLagging
+        expr: min by (keyspace) (skerry_placement_mirror_lag_seconds) > 60
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: 'standby {{ $labels.keyspace }} is {{ $value | humanizeDuration }} behind its source' }
+      - alert: SkerryStandbyIncomplete
+        expr: min by (keyspace) (skerry_placement_mirror_incomplete) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: 'standby {{ $labels.keyspace }} cannot be promoted, because its copy is not complete' }
       - alert: SkerryCertificateOverdue
         expr: skerry_certificate_overdue == 1
         labels: { severity: critical }

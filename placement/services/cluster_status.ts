@@ -6,6 +6,7 @@ import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark } from '../state/slow_marks.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
+import { findMirrorWarnings } from '../view/mirror_reports.js';
 import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
@@ -54,9 +55,10 @@ export function clusterStatus(
 }
 
 /** Finds the risks that do not make the cluster unhealthy. */
-export function findWarnings({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
+export function findWarnings({ state, options }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   return [
     ...findMachineWarnings(state),
+    ...findMirrorWarnings(state, options.runtime.wallMs()),
     ...(work === null
       ? []
       : [

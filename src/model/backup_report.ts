@@ -49,7 +49,7 @@ export function readArchiveReport(value: Buffer): ArchiveReport | null {
 }
 
 /** Any client may write to the metadata table, so a value that is not a JSON object just has no fields. */
-function parseFields(value: Buffer): Readonly<Record<string, unknown>> {
+export function parseFields(value: Buffer): Readonly<Record<string, unknown>> {
   try {
     return { ...(JSON.parse(value.toString('utf8')) as object) };
   } catch {

@@ -30,6 +30,8 @@ tests:
       - { series: 'skerry_placement_backups_failed{instance="p1"}', values: 0+0x30 }
       - { series: 'skerry_placement_backup_age_seconds{instance="p1",destination="s3://b"}', values: 86400+60x30 }
       - { series: 'skerry_placement_archive_lag_seconds{instance="p1",destination="s3://b"}', values: 20+0x30 }
+      - { series: 'skerry_placement_mirror_lag_seconds{instance="p1",keyspace="orders"}', values: 2+0x30 }
+      - { series: 'skerry_placement_mirror_incomplete{instance="p1",keyspace="orders"}', values: 0+0x30 }
       - { series: 'skerry_placement_keyspace_quota_used_bytes{instance="p1",keyspace="orders"}', values: 70+0x30 }
       - { series: 'skerry_placement_keyspace_quota_bytes{instance="p1",keyspace="orders"}', values: 100+0x30 }
       - {
@@ -237,6 +239,22 @@ tests:
     promql_expr_test:
       - { expr: *firing, eval_time: 4m, exp_samples: [] }
       - { expr: *firing, eval_time: 6m, exp_samples: [{ labels: '{alertname="SkerryArchiveLagging"}', value: 1 }] }
+
+  - name: SkerryMirrorLagging
+    interval: 1m
+    input_series:
+      - { series: 'skerry_placement_mirror_lag_seconds{instance="p1",keyspace="orders"}', values: 2+60x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - { expr: *firing, eval_time: 4m, exp_samples: [{ labels: '{alertname="SkerryMirrorLagging"}', value: 1 }] }
+
+  - name: SkerryStandbyIncomplete
+    interval: 1m
+    input_series:
+      - { series: 'skerry_placement_mirror_incomplete{instance="p1",keyspace="orders"}', values: 1+0x70 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 59m, exp_samples: [] }
+      - { expr: *firing, eval_time: 61m, exp_samples: [{ labels: '{alertname="SkerryStandbyIncomplete"}', value: 1 }] }
 
   - name: SkerryKeyspaceNearQuota
     interval: 1m

@@ -23,9 +23,10 @@ const chart = `${packageRoot}/deploy/helm`;
  */
 const kubeVersion = ['--kube-version', '1.34.0'];
 
-const components = ['placement', 'store', 'backup'];
+const components = ['placement', 'store', 'backup', 'mirror'];
 const everyPodSetting = [
   'tls.issuer.name=ca,backup.enabled=true,backup.to=s3://bucket/skerry,imagePullSecrets[0].name=registry',
+  'mirror.keyspaces={orders},mirror.source={a:4000,b:4000},mirror.sourceTlsSecret=source',
   ...components.map((name) => `${name}.nodeSelector.pool=${name},${name}.tolerations[0].key=${name}`),
 ].join(',');
 
@@ -34,7 +35,7 @@ const installations: readonly (readonly [settings: string, resources: number])[]
   // The example in deploy/README.md.
   ['image.repository=registry.example.net/skerry,image.tag=latest,tls.issuer.name=my-ca-issuer', 10],
   ['tls.secrets.placement=a,tls.secrets.store=b,serviceMonitor.enabled=true,store.processes=4', 10],
-  [`${everyPodSetting},backup.timeZone=UTC,backup.environmentSecret=s3,backup.encryptionKeySecret=key`, 11],
+  [`${everyPodSetting},backup.timeZone=UTC,backup.environmentSecret=s3,backup.encryptionKeySecret=key`, 12],
   [
     'tls.insecure=true,zones=false,placement.replicas=1,store.config.log_level=warn,store.redis=true,store.denoKv=true',
     9,
@@ -211,6 +212,8 @@ interface WorkloadSpec {
 }
 
 function renderPod(component: string, settings: string): PodSpec | undefined {
+  if (component === 'mirror')
+    return specsOf<WorkloadSpec>('Deployment', settings).get('db-mirror-orders')?.template.spec;
   if (component !== 'backup')
     return specsOf<WorkloadSpec>('StatefulSet', settings).get(`db-${component}`)?.template.spec;
   return specsOf<{ jobTemplate: { spec: WorkloadSpec } }>('CronJob', settings).get('db-backup')?.jobTemplate.spec
@@ -230,6 +233,21 @@ t.test('every pod is restricted, and has its own scheduling settings', { skip },
       t.strictSame(securityContext, { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } }, name);
     }
   }
+});
+
+t.test('each mirror has the credentials of both clusters, and a valid name', { skip }, async (t) => {
+  const pod = renderPod('mirror', everyPodSetting);
+  t.strictSame(pod?.containers[0]?.command, 'node bin/skerry.js mirror run --keyspace orders'.split(' '));
+  assertMatch(t, Object.fromEntries(pod?.containers[0]?.env.map(({ name, value }) => [name, value]) ?? []), {
+    SKERRY_SOURCE_PLACEMENT: 'a:4000,b:4000',
+    SKERRY_TLS_KEY: '/certs/tls.key',
+    SKERRY_SOURCE_TLS_KEY: '/source-certs/tls.key',
+  });
+  assertMatch(t, pod, { volumes: [{ secret: { secretName: 'db-mirror-tls' } }, { secret: { secretName: 'source' } }] });
+  const several = 'tls.insecure=true,mirror.keyspaces={a-b,a_b,A.b}';
+  const names = [...specsOf('Deployment', `${several},mirror.source=a:4000`).keys()];
+  assertMatch(t, names, ['db-mirror-a-b', /^db-mirror-a-b-[0-9a-f]{8}$/, /^db-mirror-a-b-[0-9a-f]{8}$/]);
+  t.throws(() => renderPod('mirror', several), /set mirror.source/);
 });
 
 t.test('the backup job writes to a persistent destination as its own user', { skip }, async (t) => {

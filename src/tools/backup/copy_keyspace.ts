@@ -1,4 +1,5 @@
 import { errorMessage } from '../../base/thrown.js';
+import { incompleteReason } from '../../model/mirror_state.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
@@ -27,8 +28,8 @@ export interface KeyspaceCopyOptions extends Omit<CopyOptions, 'client' | 'isLog
  * Each copy contains all changes up to the hold and none above the closed revision, so applying the changes
  * between the two gives the state at that revision. Writers are never blocked.
  *
- * Returns false if the keyspace is being restored, or was dropped during the backup, even if it has since
- * been recreated.
+ * Returns false if the keyspace is being restored or copied, or was dropped during the backup, even if it
+ * has since been recreated.
  */
 export async function copyKeyspace(
   cluster: BackupCluster,
@@ -55,6 +56,10 @@ export async function copyKeyspace(
     if (isDropped(error)) return false;
     if (hasReason(error, 'KEYSPACE_RESTORING')) {
       warn(`keyspace ${keyspace.name} is not backed up, because it is being restored`);
+      return false;
+    }
+    if (hasReason(error, incompleteReason)) {
+      warn(`keyspace ${keyspace.name} is not backed up, because it is a standby whose copy is not complete`);
       return false;
     }
     throw error;

@@ -141,7 +141,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
       });
       if (exists) continue;
       if (options.keyspaces.length > 0)
-        throw new BackupError('NOT_FOUND', `keyspace ${keyspace.name} was dropped or is being restored`);
+        throw new BackupError('NOT_FOUND', `keyspace ${keyspace.name} was dropped, or is being restored or copied`);
       saved = saved.filter((one) => one !== keyspace);
     }
     const finalManifest = manifest();

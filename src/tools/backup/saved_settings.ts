@@ -1,5 +1,6 @@
 import { archiveReportPrefix, backupReportPrefix, restoreMarkerPrefix } from '../../model/backup_report.js';
 import { versionHoldKey } from '../../model/cluster_version.js';
+import { mirrorReportPrefix } from '../../model/mirror_report.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { type AdminClient, type MetaClient, SkerryError } from '../../client/index.js';
 import { AccessRules, type Grant } from '../../net/gen/skerry/v1/access.js';
@@ -70,7 +71,7 @@ const writesAtOnce = 16;
 export async function saveMetadata(meta: Pick<MetaClient, 'list'>) {
   const entries: SavedEntry[] = [];
   for await (const { key, value } of meta.list()) {
-    const isReport = [backupReportPrefix, archiveReportPrefix, restoreMarkerPrefix].some((prefix) =>
+    const isReport = [backupReportPrefix, archiveReportPrefix, restoreMarkerPrefix, mirrorReportPrefix].some((prefix) =>
       key.startsWith(prefix),
     );
     if (!isReport && key !== versionHoldKey) entries.push({ key: Buffer.from(key), row: value });

@@ -20,13 +20,15 @@ import type { Format } from './output.js';
 export interface CommonOptions {
   readonly placement?: string;
   readonly tls?: boolean;
-  readonly tlsCa?: string;
-  readonly tlsCert?: string;
-  readonly tlsKey?: string;
-  readonly tlsServername?: string;
+  readonly tlsCa?: string | undefined;
+  readonly tlsCert?: string | undefined;
+  readonly tlsKey?: string | undefined;
+  readonly tlsServername?: string | undefined;
+  /** The variable with the passphrase of the key. Default: SKERRY_TLS_PASSPHRASE. */
+  readonly passphraseVariable?: string;
   readonly keyspace?: string;
   readonly locality?: Locality;
-  readonly token?: string;
+  readonly token?: string | undefined;
   readonly output: Format;
   readonly timeout: number;
 }
@@ -89,10 +91,13 @@ export function keyspaceOption(): Option {
 
 export function commonOptions(command: Command): CommonOptions {
   const options = command.optsWithGlobals<CommonOptions>();
-  // Commander turns a flag on if its variable exists, whatever the value is.
-  const isFromEnvironment = command.getOptionValueSourceWithGlobals('tls') === 'env';
-  const isOff = isFromEnvironment && /^(|0|false|no|off)$/i.test(process.env['SKERRY_TLS'] ?? '');
-  return isOff ? { ...options, tls: false } : options;
+  return isTurnedOff(command, 'tls', 'SKERRY_TLS') ? { ...options, tls: false } : options;
+}
+
+/** Commander turns a flag on if its variable exists, whatever the value is. */
+export function isTurnedOff(command: Command, option: string, variable: string): boolean {
+  const isFromEnvironment = command.getOptionValueSourceWithGlobals(option) === 'env';
+  return isFromEnvironment && /^(|0|false|no|off)$/i.test(process.env[variable] ?? '');
 }
 
 function resolvePlacement(options: CommonOptions): string {
@@ -106,16 +111,19 @@ function resolvePlacement(options: CommonOptions): string {
 }
 
 /** Any of the TLS options enables TLS. */
-function resolveTls({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOptions): ClientTls | undefined {
+function resolveTls(options: CommonOptions): ClientTls | undefined {
+  const { tls = false, tlsCa, tlsCert, tlsKey, tlsServername, passphraseVariable = 'SKERRY_TLS_PASSPHRASE' } = options;
   // An empty environment variable counts as unset.
   const given = [tlsCa, tlsCert, tlsKey, tlsServername].map((text) => (text === '' ? undefined : text));
   if (!tls && given.every((text) => text === undefined)) return undefined;
   const [ca, cert, key, servername] = given;
   // The passphrase has no flag, because other users can see a command line.
-  return { ca, cert, key, servername, passphrase: process.env['SKERRY_TLS_PASSPHRASE'] };
+  return { ca, cert, key, servername, passphrase: process.env[passphraseVariable] };
 }
 
-function connectionOptions(options: CommonOptions): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
+export function connectionOptions(
+  options: CommonOptions,
+): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
   const { token, timeout: timeoutMs } = options;
   return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
 }

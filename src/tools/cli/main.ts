@@ -23,6 +23,7 @@ const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['slow', async () => (await import('./commands/slow_command.js')).slowCommand()],
   ['debug', async () => (await import('./commands/debug_command.js')).debugCommand()],
   ['backup', async () => (await import('./commands/backup_command.js')).backupCommand()],
+  ['mirror', async () => (await import('./commands/mirror_command.js')).mirrorCommand()],
   ['cert', async () => (await import('./commands/cert_command.js')).certCommand()],
   ['placement', async () => (await import('./commands/placement_command.js')).placementCommand()],
   ['recover', async () => (await import('./commands/recover_command.js')).recoverCommand()],

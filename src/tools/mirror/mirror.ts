@@ -1,0 +1,275 @@
+import { backoffMs } from '../../base/backoff.js';
+import { errorMessage } from '../../base/thrown.js';
+import { hasReason } from '../../client/core/history/history_calls.js';
+import type { MirrorState } from '../../client/core/history/mirror_access.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
+import { compareClaims, fencedReason, isStandby } from '../../model/mirror_state.js';
+import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { LogHold } from '../backup/change_log.js';
+import { pause } from '../backup/pause.js';
+import { applyChanges } from './apply_changes.js';
+import { KeyspaceClaim } from './claim.js';
+import { copySource, newCopyRecord } from './copy_source.js';
+import { heartbeatMs, heartbeatMsPerShard, retryDelays, takeoverMs } from './limits.js';
+import {
+  checkHistory,
+  checkPair,
+  checkPeer,
+  describePeer,
+  findFinalRole,
+  findGap,
+  formatTime,
+  MirrorRefusal,
+} from './pair_checks.js';
+import { atSource, MirrorSource, type SourceOptions } from './source.js';
+import { adopt, findEntries, inspect, openStandby, saveReport, type StandbyOptions, toReport } from './standby.js';
+
+/**
+ * `skerry mirror` keeps a standby keyspace in step with a source keyspace, usually in another cluster. It is
+ * an ordinary client of both, and keeps no state of its own.
+ *
+ *     ordinary ──▶ adopting ──▶ copying ◀──▶ standby ──promote.ts──▶ promoted
+ *                                               ▲
+ *     the source of a switchover ──▶ frozen ────┘
+ *
+ * The role, the cursor and the claim of the one session that may write are replicated in each shard of the
+ * standby (mirror.proto), which enforces them (store/mirror/shard_mirror.ts). The mirror takes the claim
+ * (claim.ts), copies a snapshot (copy_source.ts), and then applies the change log in transactions that also
+ * store the cursor (apply_changes.ts). After any failure it starts again with a new session and a new claim.
+ *
+ * Known limitations: one transaction is applied at a time, and a new copy replaces the old one in place.
+ */
+
+export interface MirrorOptions extends StandbyOptions, SourceOptions {
+  /** The replica count of a standby that has to be created. */
+  readonly replicas?: number | undefined;
+  /** If true, a standby that cannot continue from its cursor is copied again. */
+  readonly recopy?: boolean | undefined;
+  /** Receives the number of entries of each copied page. */
+  readonly progress?: ((entries: number) => void) | undefined;
+  readonly signal: AbortSignal;
+}
+
+/** Errors that no retry can fix. */
+const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
+  'KEYSPACE_NOT_FOUND',
+  'PERMISSION_DENIED',
+  'UNAUTHENTICATED',
+  'CLUSTER_MISMATCH',
+  'INVALID_ARGUMENT',
+]);
+
+/**
+ * Runs until the signal is aborted or the standby is promoted. Once both keyspaces have been opened, it waits
+ * for as long as a cluster is unavailable.
+ * @throws SkerryError, which is a MirrorRefusal if the keyspaces do not fit
+ */
+export async function runMirror(options: MirrorOptions): Promise<void> {
+  const source = await MirrorSource.open(options);
+  try {
+    await new Mirror(options, source, await openStandby(options, source, options.replicas)).run();
+  } finally {
+    source.close();
+  }
+}
+
+class Mirror {
+  readonly #options: MirrorOptions;
+  readonly #source: MirrorSource;
+  readonly #keyspaceId: number;
+  /** The client of the standby for the next attempt, if one is open already. */
+  #client: KeyspaceClient | null;
+  #lastClaim: MirrorClaim | undefined;
+  /** The last known record, once the standby is known to belong to this source. */
+  #record: MirrorRecord | null = null;
+  /** Keeps the changes that are made during a copy, however long it takes. */
+  #hold: LogHold | null = null;
+  #failures = 0;
+  #lastMessage = '';
+  #lastReportMessage = '';
+
+  constructor(options: MirrorOptions, source: MirrorSource, client: KeyspaceClient) {
+    this.#options = options;
+    this.#source = source;
+    this.#client = client;
+    this.#keyspaceId = client.keyspaceId;
+  }
+
+  async run(): Promise<void> {
+    const { cluster, signal } = this.#options;
+    try {
+      do {
+        await this.#attempt().catch((error: unknown) => this.#handleFailure(error));
+      } while (
+        await pause(cluster.runtime, backoffMs(this.#failures++, retryDelays, cluster.runtime.random()), signal)
+      );
+    } catch (error) {
+      if (!hasReason(error, 'PROMOTED') || this.#record === null) throw error;
+      this.#log(`keyspace ${this.#options.name} was promoted, so the mirror ends`);
+    } finally {
+      await this.#releaseHold();
+    }
+  }
+
+  /** Throws the error unless another attempt can succeed. */
+  async #handleFailure(error: unknown): Promise<void> {
+    if (!(error instanceof SkerryError)) throw error;
+    if (this.#options.signal.aborted || hasReason(error, fencedReason)) return;
+    // A promotion removes the report, but one that was in flight may have come back.
+    if (hasReason(error, 'PROMOTED')) await saveReport(this.#options, null);
+    else await this.#report(error.message);
+    if (error instanceof MirrorRefusal || fatalCodes.has(error.code) || hasReason(error, 'VERSION_TOO_LOW'))
+      throw error;
+    this.#log(`the mirror was interrupted and will continue: ${error.message}`);
+  }
+
+  async #attempt(): Promise<void> {
+    const { cluster, name, signal } = this.#options;
+    const client = this.#client ?? (await cluster.connect(name));
+    this.#client = null;
+    try {
+      if (client.keyspaceId !== this.#keyspaceId) {
+        throw new SkerryError('KEYSPACE_NOT_FOUND', `the standby keyspace ${name} was dropped and created again`);
+      }
+      let state = await this.#examine(client);
+      while (state.claimAgeMs < takeoverMs && compareClaims(state.claim, this.#lastClaim) !== 0) {
+        this.#log(`another mirror or a promotion has claimed keyspace ${name}; this mirror takes over if it stops`);
+        if (!(await pause(cluster.runtime, heartbeatMs, signal))) return;
+        state = await this.#examine(client);
+      }
+      await this.#runWith(await KeyspaceClaim.take(client, state));
+    } finally {
+      client.close();
+    }
+  }
+
+  /** Checks both keyspaces without changing them, so that a mirror with wrong arguments disturbs nobody. */
+  async #examine(client: KeyspaceClient): Promise<MirrorState> {
+    const { name, signal } = this.#options;
+    // The standby comes first, so that a promotion is noticed while the source is down.
+    const state = await inspect(client, signal);
+    const finalRole = findFinalRole(state.record, name);
+    if (finalRole?.reason === 'PROMOTED') throw finalRole;
+    await this.#source.refresh(signal);
+    checkPair(this.#source, client);
+    this.#check(state);
+    const isOrdinary = (state.record?.role ?? MirrorRole.UNSPECIFIED) === MirrorRole.UNSPECIFIED;
+    const refusal = isOrdinary ? await findEntries(client, name) : null;
+    if (refusal !== null) throw refusal;
+    return state;
+  }
+
+  /** Returns whether the standby must be copied again. @throws MirrorRefusal */
+  #check(state: MirrorState): boolean {
+    const { name, recopy = false } = this.#options;
+    const { record } = state;
+    const finalRole = findFinalRole(record, name);
+    if (finalRole !== null) throw finalRole;
+    if (record !== undefined && isStandby(record)) {
+      checkPeer(this.#source, record, name);
+      this.#record = record;
+    }
+    checkHistory(this.#source);
+    const gap = isStandby(record) ? findGap(this.#source, state, name) : null;
+    // A standby that is being copied has nothing to lose.
+    if (gap !== null && !recopy && record?.role === MirrorRole.STANDBY) throw gap;
+    return gap !== null;
+  }
+
+  async #runWith(claim: KeyspaceClaim): Promise<void> {
+    const { signal } = this.#options;
+    const stop = (): void => claim.end();
+    signal.addEventListener('abort', stop);
+    if (signal.aborted) stop();
+    this.#lastClaim = claim.id;
+    const loops: Promise<void>[] = [];
+    try {
+      await this.#prepare(claim);
+      loops.push(this.#repeat(claim, () => this.#advanceSource(claim)));
+      loops.push(this.#repeat(claim, () => this.#reportProgress(claim)));
+      if (claim.record.role === MirrorRole.COPYING) await this.#copy(claim);
+      this.#log(`following ${describePeer(this.#source.peer)} from ${formatTime(claim.record.completeAtMs)}`);
+      await applyChanges(claim, this.#source);
+    } catch (error) {
+      // A request that was aborted does not know why.
+      throw claim.signal.reason instanceof SkerryError ? claim.signal.reason : error;
+    } finally {
+      signal.removeEventListener('abort', stop);
+      claim.end();
+      await Promise.all(loops);
+      if (isStandby(claim.record) && this.#record !== null) this.#record = claim.record;
+      if (signal.aborted) await claim.release();
+    }
+  }
+
+  async #prepare(claim: KeyspaceClaim): Promise<void> {
+    const { name } = this.#options;
+    // The earlier holder may have changed the state after it was examined.
+    if (this.#check(claim.found)) {
+      this.#log(`standby ${name} cannot continue from its cursor, and is copied again`);
+      await claim.publish(newCopyRecord(this.#source));
+    } else if (!isStandby(claim.record)) await adopt(claim, this.#source, name);
+    else if (!claim.found.isUniform) await claim.publish({});
+    this.#record = claim.record;
+    await this.#source.cut(claim.signal);
+  }
+
+  async #copy(claim: KeyspaceClaim): Promise<void> {
+    const { cluster, name, log, progress = () => undefined } = this.#options;
+    const { client, peer } = this.#source;
+    const holdId = `mirror/${claim.client.clusterId}/${this.#keyspaceId}`;
+    this.#hold ??= await atSource(LogHold.take(client.history, holdId, { runtime: cluster.runtime, warn: log }));
+    const verb = claim.record.cursor === 0 ? 'copying' : 'continuing to copy';
+    this.#log(`${verb} ${describePeer(peer)}; keyspace ${name} serves no reads until that is complete`);
+    await this.#report(null, claim.record);
+    await copySource(claim, this.#source, progress);
+  }
+
+  /** Runs a step at every heartbeat. Its failure ends the attempt. */
+  async #repeat(claim: KeyspaceClaim, step: () => Promise<void>): Promise<void> {
+    try {
+      while (await pause(this.#options.cluster.runtime, heartbeatMs, claim.signal)) await step();
+    } catch (error) {
+      if (!(error instanceof SkerryError)) throw error;
+      claim.end(error);
+    }
+  }
+
+  /** Without this, the cursor of an idle source would stand still, and look like a lag. */
+  async #advanceSource(claim: KeyspaceClaim): Promise<void> {
+    await this.#source.cut(claim.signal);
+    const { shards, timeMs, retainMs } = this.#source.state;
+    const { role, completeAtMs } = claim.record;
+    if (role === MirrorRole.STANDBY && timeMs - completeAtMs < retainMs / 2 + heartbeatMs) await this.#releaseHold();
+    const extraMs = shards * heartbeatMsPerShard - heartbeatMs;
+    if (extraMs > 0) await pause(this.#options.cluster.runtime, extraMs, claim.signal);
+  }
+
+  async #reportProgress({ record }: KeyspaceClaim): Promise<void> {
+    if (record.sequence !== this.#record?.sequence) this.#failures = 0;
+    this.#record = record;
+    await this.#report(null);
+  }
+
+  async #report(problem: string | null, record = this.#record): Promise<void> {
+    if (record === null) return;
+    const log = (text: string): void => {
+      if (text !== this.#lastReportMessage) this.#options.log((this.#lastReportMessage = text));
+    };
+    await saveReport({ ...this.#options, log }, toReport(this.#keyspaceId, record, problem));
+  }
+
+  async #releaseHold(): Promise<void> {
+    const hold = this.#hold;
+    this.#hold = null;
+    await hold?.release().catch((error: unknown) => {
+      this.#log(`the hold on the source's change log will expire by itself: ${errorMessage(error)}`);
+    });
+  }
+
+  /** Logs a message unless it repeats the last one. */
+  #log(text: string): void {
+    if (text !== this.#lastMessage) this.#options.log((this.#lastMessage = text));
+  }
+}

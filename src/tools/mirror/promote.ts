@@ -1,0 +1,218 @@
+import { hasReason } from '../../client/core/history/history_calls.js';
+import type { MirrorState } from '../../client/core/history/mirror_access.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { MetaClient } from '../../client/index.js';
+import { fencedReason, isStandby, isWritable } from '../../model/mirror_state.js';
+import { type MirrorPeer, MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { applyChanges } from './apply_changes.js';
+import { KeyspaceClaim } from './claim.js';
+import { promotionAttemptsMax, revisionMarginMs, switchoverRoundMs, switchoverRoundsMax } from './limits.js';
+import {
+  checkHistory,
+  checkPair,
+  checkPeer,
+  describePeer,
+  findFinalRole,
+  findGap,
+  isSameKeyspace,
+  MirrorRefusal,
+} from './pair_checks.js';
+import { atSource, MirrorSource, type SourceOptions } from './source.js';
+import { inspect, saveReport, type StandbyOptions, toReport } from './standby.js';
+
+/**
+ * Makes a standby writable. A planned switchover has these steps, and a forced promotion only 1 and 4.
+ *
+ * 1. Take the standby's claim, which stops its mirror at a transaction boundary.
+ * 2. Catch up, freeze the source, and close its last revision.
+ * 3. Apply the remaining changes.
+ * 4. Raise the standby's revisions above the source's, and publish the role `promoted`.
+ * 5. Make the source a standby of the promoted keyspace, with a cursor, so that failing back needs no copy.
+ *
+ * Each step is stored in the shards, so a command that was interrupted can be repeated. Writes are stopped at
+ * the source before they start at the standby, wherever it is interrupted.
+ */
+
+export interface SwitchoverOptions extends StandbyOptions, SourceOptions {
+  /** The metadata table of the source's cluster. */
+  readonly sourceMeta: Pick<MetaClient, 'get' | 'list' | 'set' | 'delete'>;
+}
+
+/** Promotes a standby without losing a write. Returns its record. @throws SkerryError */
+export async function switchOver(options: SwitchoverOptions): Promise<MirrorRecord> {
+  const source = await MirrorSource.open(options);
+  try {
+    return await withClaim(
+      options,
+      (client, state) => checkSwitchover(source, client, state, options.name),
+      async (claim) => {
+        const { clusterId, keyspaceId } = claim.client;
+        const standby = { clusterId, keyspaceId, name: options.name };
+        if (claim.record.role === MirrorRole.PROMOTED) await claim.publish({});
+        else await handOver(claim, source, standby, options);
+        await saveReport(options, null);
+        await reverse(source, standby, claim.record, options);
+      },
+    );
+  } finally {
+    source.close();
+  }
+}
+
+/**
+ * Promotes a standby as it is, without contacting its source. A frozen source becomes an ordinary keyspace
+ * again. Returns the record. @throws SkerryError
+ */
+export function forcePromotion(options: StandbyOptions): Promise<MirrorRecord> {
+  return withClaim(
+    options,
+    (_client, { record, isUniform }) => {
+      const isUnfinished = record?.role === MirrorRole.FROZEN || record?.role === MirrorRole.ADOPTING;
+      // An interrupted cancellation leaves frozen shards in a keyspace that is ordinary already.
+      if (!isUnfinished && (isUniform || !isWritable(record))) checkPromotable(record, options.name);
+    },
+    async (claim) => {
+      const { role, sourceRevision, sourceTimeMs } = claim.record;
+      if (role === MirrorRole.STANDBY) {
+        // The source may have issued fencing tokens until now, and its clock may be ahead of this cluster's.
+        const sourceNowMs = sourceTimeMs + claim.found.recordAgeMs;
+        const atLeast = Math.max(sourceRevision, sourceNowMs * 1000) + revisionMarginMs * 1000;
+        await keepHistory(claim, claim.record.retainMs);
+        await openForWrites(claim, atLeast, { isDamaged: claim.found.hasRecoveredShard });
+      } else await claim.publish(role === MirrorRole.PROMOTED ? {} : MirrorRecord.create());
+      await saveReport(options, null);
+    },
+  );
+}
+
+/** `check` also runs before the claim is taken, so that a mistaken command does not interrupt the mirror. */
+async function withClaim(
+  { cluster, name }: StandbyOptions,
+  check: (client: KeyspaceClient, state: MirrorState) => Promise<void> | void,
+  run: (claim: KeyspaceClaim) => Promise<void>,
+): Promise<MirrorRecord> {
+  for (let attempt = 1; ; attempt++) {
+    const client = await cluster.connect(name);
+    let claim: KeyspaceClaim | undefined;
+    try {
+      const state = await inspect(client);
+      await check(client, state);
+      claim = await KeyspaceClaim.take(client, state);
+      await check(client, claim.found);
+      await run(claim);
+      await claim.release();
+      return claim.record;
+    } catch (error) {
+      const isFenced = hasReason(error, fencedReason) || hasReason(claim?.signal.reason, fencedReason);
+      if (!isFenced || attempt === promotionAttemptsMax) throw error;
+    } finally {
+      claim?.end();
+      client.close();
+    }
+  }
+}
+
+function checkPromotable(record: MirrorRecord | undefined, name: string): asserts record is MirrorRecord {
+  if (record?.role === MirrorRole.STANDBY || record?.role === MirrorRole.PROMOTED) return;
+  if (record?.role === MirrorRole.COPYING) {
+    const problem = `standby ${name} is being copied, so its entries are not a state that the source ever had`;
+    throw new MirrorRefusal('COPY_INCOMPLETE', `${problem}: let \`skerry mirror run\` finish, or restore a backup`);
+  }
+  const message = `keyspace ${name} is not a standby: check that --placement names the standby cluster`;
+  throw findFinalRole(record, name) ?? new MirrorRefusal('NOT_A_STANDBY', message);
+}
+
+async function checkSwitchover(
+  source: MirrorSource,
+  client: KeyspaceClient,
+  state: MirrorState,
+  name: string,
+): Promise<void> {
+  const { record: sourceRecord } = await source.refresh();
+  const { record } = state;
+  // After a complete switchover the source is this keyspace's standby, and the command has nothing to do.
+  const isRepeated = record?.role === MirrorRole.PROMOTED && isSameKeyspace(record.peer, source.peer);
+  if (isRepeated) return;
+  checkPair(source, client);
+  checkPromotable(record, name);
+  checkPeer(source, record, name);
+  checkHistory(source);
+  const gap = findGap(source, state, name);
+  if (gap !== null) throw gap;
+  checkFreezable(sourceRecord, client);
+}
+
+function checkFreezable(record: MirrorRecord | undefined, standby: Omit<MirrorPeer, 'name'>): void {
+  if (isWritable(record) || (record?.role === MirrorRole.FROZEN && isSameKeyspace(record.peer, standby))) return;
+  const role = isStandby(record) ? 'is itself a standby of' : 'is being switched over to';
+  const problem = `the source ${role} ${describePeer(record?.peer)}`;
+  throw new MirrorRefusal('SOURCE_READ_ONLY', `${problem}: to detach this standby from it, use --force`);
+}
+
+async function handOver(
+  claim: KeyspaceClaim,
+  source: MirrorSource,
+  standby: MirrorPeer,
+  { log }: StandbyOptions,
+): Promise<void> {
+  const { runtime } = claim.client;
+  // What can fail for lack of a grant or a cluster version comes before the source is frozen.
+  const sourceClaim = await atSource(KeyspaceClaim.take(source.client, source.state));
+  try {
+    checkFreezable(sourceClaim.found.record, standby);
+    await claim.publish({});
+    await keepHistory(claim, source.state.retainMs);
+    for (let round = 1; round <= switchoverRoundsMax; round++) {
+      const startMs = runtime.nowMs();
+      await applyChanges(claim, source, await source.cut(claim.signal));
+      if (runtime.nowMs() - startMs < switchoverRoundMs) break;
+    }
+    log('stopping writes at the source; if this command is interrupted, run it again');
+    await atSource(sourceClaim.publish({ ...MirrorRecord.create(), role: MirrorRole.FROZEN, peer: standby }));
+    const lastRevision = await source.cut(claim.signal);
+    await applyChanges(claim, source, lastRevision);
+    await openForWrites(claim, lastRevision, { isLossless: true });
+  } finally {
+    sourceClaim.end();
+  }
+}
+
+/** A mirror in the other direction needs the changes from the promotion on. */
+async function keepHistory(claim: KeyspaceClaim, retainMs: number): Promise<void> {
+  const { retainMs: own, availableAfter } = claim.found;
+  if (own === 0 || availableAfter === null) await claim.client.history.setRetention(own || retainMs, claim.options);
+}
+
+async function openForWrites(claim: KeyspaceClaim, atLeast: number, change: Partial<MirrorRecord>): Promise<void> {
+  const promotedAt = await claim.closeRevision(atLeast);
+  await claim.publish({ ...change, role: MirrorRole.PROMOTED, promotedAt });
+}
+
+/** The frozen source has exactly the entries that the standby had at its promotion. */
+async function reverse(
+  source: MirrorSource,
+  standby: MirrorPeer,
+  { isLossless, promotedAt, completeAtMs, retainMs }: MirrorRecord,
+  { sourceMeta, sourceName, log }: SwitchoverOptions,
+): Promise<void> {
+  const isUnfinished = ({ record, isUniform }: MirrorState): boolean =>
+    isSameKeyspace(record?.peer, standby) && (record?.role === MirrorRole.FROZEN || (isStandby(record) && !isUniform));
+  if (!isLossless || !isUnfinished(await source.refresh())) return;
+  const claim = await atSource(KeyspaceClaim.take(source.client, source.state));
+  try {
+    if (!isUnfinished(claim.found)) return;
+    const position = {
+      cursor: promotedAt,
+      completeAtMs,
+      sourceRevision: promotedAt,
+      sourceTimeMs: Math.ceil(promotedAt / 1000),
+    };
+    const isFrozen = claim.record.role === MirrorRole.FROZEN;
+    await atSource(claim.publish(isFrozen ? { ...position, role: MirrorRole.STANDBY, retainMs } : {}));
+    await atSource(claim.release());
+    const report = toReport(source.peer.keyspaceId, claim.record);
+    await saveReport({ cluster: { meta: sourceMeta }, name: sourceName, log }, report);
+  } finally {
+    claim.end();
+  }
+}

@@ -1,0 +1,123 @@
+import type { MirrorState } from '../../client/core/history/mirror_access.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { SkerryError } from '../../client/index.js';
+import { type MirrorReport, mirrorReportPrefix } from '../../model/mirror_report.js';
+import { type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
+import type { BackupCluster } from '../backup/backup_cluster.js';
+import { isDropped } from '../backup/copy_keyspace.js';
+import { KeyspaceClaim } from './claim.js';
+import { newCopyRecord } from './copy_source.js';
+import { initialShardsMax, requestTimeoutMs } from './limits.js';
+import { checkHistory, checkPair, MirrorRefusal, resetRemedy } from './pair_checks.js';
+import { MirrorSource, type SourceOptions } from './source.js';
+
+/** Creates, adopts and resets a standby keyspace, and reports its progress to its cluster. */
+
+export interface StandbyOptions {
+  /** The cluster of the standby. */
+  readonly cluster: BackupCluster;
+  readonly name: string;
+  readonly log: (text: string) => void;
+}
+
+export function inspect(client: KeyspaceClient, signal?: AbortSignal): Promise<MirrorState> {
+  return client.mirror.inspect({ timeoutMs: requestTimeoutMs, signal });
+}
+
+/** Connects to the standby. A missing one is created with the source's shards, so that it scales alike. */
+export async function openStandby(
+  { cluster, name, log }: StandbyOptions,
+  source: MirrorSource,
+  replicas?: number,
+): Promise<KeyspaceClient> {
+  try {
+    return await cluster.connect(name);
+  } catch (error) {
+    if (!isDropped(error)) throw error;
+  }
+  checkHistory(source);
+  const shards = source.client.shards();
+  const step = Math.ceil(shards.length / initialShardsMax);
+  const splitKeys = shards.flatMap(({ startKey }, at) => (at > 0 && at % step === 0 ? [startKey] : []));
+  const shape = source.client.isOrdered ? { splitKeys } : { shards: splitKeys.length + 1 };
+  try {
+    await cluster.admin.createKeyspace(name, { ...shape, replicas, wait: true });
+    log(`created keyspace ${name}`);
+  } catch (error) {
+    // Another mirror has created it first.
+    if (!(error instanceof SkerryError) || error.code !== 'ALREADY_EXISTS') throw error;
+  }
+  return cluster.connect(name);
+}
+
+/** Returns the error if a keyspace has entries. Redis stores announce themselves even in an unused one. */
+export async function findEntries(client: KeyspaceClient, name: string): Promise<MirrorRefusal | null> {
+  for await (const { key } of client.scan({ keysOnly: true, timeoutMs: requestTimeoutMs })) {
+    if (isRedisNodeRow(key)) continue;
+    const problem = `keyspace ${name} has entries and is not a standby`;
+    return new MirrorRefusal(
+      'NOT_EMPTY',
+      `${problem}: check that --placement names the standby cluster; ${resetRemedy}`,
+    );
+  }
+  return null;
+}
+
+/** Makes an empty keyspace a standby. Writes are stopped first, so that the copy deletes none of them. */
+export async function adopt(claim: KeyspaceClaim, source: MirrorSource, name: string): Promise<void> {
+  await claim.publish({ role: MirrorRole.ADOPTING });
+  const refusal = await findEntries(claim.client, name);
+  await claim.publish(refusal === null ? newCopyRecord(source) : { role: MirrorRole.UNSPECIFIED });
+  if (refusal !== null) throw refusal;
+}
+
+/**
+ * Makes a keyspace a standby whose entries the next mirror replaces, whatever it was before. `confirm` can
+ * throw to prevent that. It is called once the keyspaces are known to fit.
+ */
+export async function resetStandby(
+  options: StandbyOptions & SourceOptions,
+  confirm: (record: MirrorRecord | undefined) => void,
+): Promise<void> {
+  const source = await MirrorSource.open(options);
+  let client: KeyspaceClient | undefined;
+  let claim: KeyspaceClaim | undefined;
+  try {
+    client = await options.cluster.connect(options.name);
+    checkPair(source, client);
+    checkHistory(source);
+    const state = await inspect(client);
+    confirm(state.record);
+    claim = await KeyspaceClaim.take(client, state);
+    await claim.publish(newCopyRecord(source));
+    await claim.release();
+    await saveReport(options, toReport(client.keyspaceId, claim.record));
+  } finally {
+    claim?.end();
+    client?.close();
+    source.close();
+  }
+}
+
+export function toReport(keyspaceId: number, record: MirrorRecord, problem: string | null = null): MirrorReport {
+  return { keyspaceId, completeAtMs: record.role === MirrorRole.STANDBY ? record.completeAtMs : null, problem };
+}
+
+/** Stores a report, or with null removes it. Only monitoring needs it, so a failure is just logged. */
+export async function saveReport(
+  {
+    cluster: { meta },
+    name,
+    log,
+  }: Pick<StandbyOptions, 'name' | 'log'> & { readonly cluster: Pick<BackupCluster, 'meta'> },
+  report: MirrorReport | null,
+): Promise<void> {
+  const key = mirrorReportPrefix + name;
+  try {
+    await (report === null ? meta.delete(key) : meta.set(key, JSON.stringify(report)));
+  } catch (error) {
+    if (!(error instanceof SkerryError)) throw error;
+    log(`could not update the metrics of keyspace ${name} in its cluster: ${error.message}`);
+  }
+}

@@ -1,0 +1,90 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { packageRoot } from '../../../src/base/package_root.js';
+import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
+import { clusterFor, eventually } from '../../cluster/support.js';
+import { assertMatch } from '../../support/assertions.js';
+import { runHosted } from '../cli/support/run_hosted.js';
+import { ended, startSkerry } from '../cli/support/run_skerry.js';
+
+t.setTimeout(300_000);
+
+type Environment = Readonly<Record<string, string>>;
+
+async function run(env: Environment, line: string): Promise<{ code: number | null; stdout: string; stderr: string }> {
+  const { code, stdout, stderr } = await runHosted(line.split(' '), { env });
+  return { code, stdout: stdout.toString(), stderr };
+}
+
+/** Starts a cluster with its own CA, and returns the environment of a user with these grants. */
+async function startSite(t: Test, grants: string): Promise<{ cluster: LocalCluster; user: Environment }> {
+  const cluster = await clusterFor(t, { stores: 1, tls: true });
+  await cluster.createKeyspace('orders', { splitKeys: ['m'] });
+  for (const line of [`role set mirror ${grants}`, 'user set mirror mirror', 'user set admin admin', 'access require'])
+    assertMatch(t, await run(cluster.environment, line), { code: 0 }, line);
+  const { token } = await cluster.withAdmin((admin) => admin.createToken('mirror'));
+  return { cluster, user: { ...cluster.environment, SKERRY_TOKEN: token } };
+}
+
+function asSource(env: Environment): Environment {
+  return Object.fromEntries(
+    Object.entries(env).map(([name, value]) => [name.replace('SKERRY_', 'SKERRY_SOURCE_'), value]),
+  );
+}
+
+t.test('the systemd unit mirrors between clusters with their own CAs and users, until a switchover', async (t) => {
+  const [source, standby] = [await startSite(t, 'read:orders'), await startSite(t, 'admin:orders metadata')];
+  const keyspace = { SKERRY_KEYSPACE: 'orders' };
+  const [atSource, atStandby] = [source, standby].map(({ cluster }) => ({ ...cluster.environment, ...keyspace }));
+  if (atSource === undefined || atStandby === undefined) throw new Error('there are two sites');
+  const mirrorUser = { ...standby.user, ...asSource(source.user), ...keyspace };
+  assertMatch(t, await run(atStandby, 'mirror run'), { code: 2, stderr: /SKERRY_SOURCE_PLACEMENT/ });
+  assertMatch(t, await run(atStandby, 'mirror promote'), { code: 2, stderr: /if the source is lost, use --force/ });
+  assertMatch(t, await run(mirrorUser, 'mirror run'), { code: 6, stderr: /keeps no history/ });
+  await run(atSource, 'keyspace history set orders --retain 1h');
+  await run(atSource, 'kv set first 1');
+  const withoutOwn = { ...standby.user, ...keyspace, SKERRY_SOURCE_PLACEMENT: standby.cluster.placement };
+  const inherited = await run(withoutOwn, 'mirror run --timeout 2000');
+  assertMatch(
+    t,
+    inherited,
+    { code: 4, stderr: /^error: at the source: / },
+    "the source gets none of the standby's credentials",
+  );
+
+  const unit = await readFile(join(packageRoot, 'deploy/systemd/skerry-mirror@.service'), 'utf8');
+  const args = /^ExecStart=\S+ \S+ (.+)$/m.exec(unit)?.[1]?.replace('%i', 'orders').split(' ') ?? [];
+  const start = () => {
+    const child = startSkerry(args, { env: mirrorUser });
+    t.teardown(() => void child.kill('SIGKILL'));
+    return { child, exit: ended(child) };
+  };
+  const arrives = (key: string): Promise<boolean> =>
+    eventually(`${key} arrives`, async () => ((await run(atStandby, `kv get ${key}`)).code === 0 ? true : null));
+  const first = start();
+  await arrives('first');
+  assertMatch(t, await run(atStandby, 'kv set own 1'), { code: 6, stderr: /read-only standby/ });
+  const status = /ROLE +standby\nPEER +keyspace orders of cluster \d+\n(.*\n){2}LAG +\d+\.\d s\nMIRROR RUNNING +yes/;
+  assertMatch(t, await run(atStandby, 'mirror status'), { code: 0, stdout: status });
+  assertMatch(t, await run(mirrorUser, 'mirror reset'), { code: 2, stderr: /add --confirm orders/ });
+  first.child.kill('SIGTERM');
+  assertMatch(t, await first.exit, { code: 0, stderr: /^copying .*\n.*entries copied.*\nfollowing .*\n$/ });
+  assertMatch(t, await run(atStandby, 'mirror status'), { stdout: /MIRROR RUNNING +no/ });
+
+  const second = start();
+  assertMatch(
+    t,
+    await run(mirrorUser, 'mirror promote'),
+    { code: 8, stderr: /at the source: / },
+    'reading is not enough',
+  );
+  assertMatch(t, await run(atSource, 'kv set second 2'), { code: 0 });
+  await arrives('second');
+  const promoted = await run({ ...atStandby, ...asSource(atSource) }, 'mirror promote --output json');
+  assertMatch(t, JSON.parse(promoted.stdout), { role: 'promoted', lossless: true });
+  assertMatch(t, await second.exit, { code: 0, stderr: /was promoted/ });
+  assertMatch(t, await run(atStandby, 'kv set own 1'), { code: 0 });
+  assertMatch(t, await run(atSource, 'kv set late 1'), { code: 6 });
+  assertMatch(t, await start().exit, { code: 6, stderr: /remove this mirror/ }, 'systemd does not restart it');
+});

@@ -1,0 +1,98 @@
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import type { AdminClient } from '../../../src/client/index.js';
+import { requestTimeoutMs } from '../../../src/tools/mirror/limits.js';
+import { switchOver } from '../../../src/tools/mirror/promote.js';
+import { retryUntilDone } from '../../cluster/support.js';
+import { assertRejects } from '../../support/assertions.js';
+import { logged, Pair, sets, startSites, withReason } from './support/mirror_rig.js';
+
+t.setTimeout(300_000);
+
+async function listShardIds(admin: AdminClient, keyspace: string): Promise<number[]> {
+  const ids: number[] = [];
+  for await (const { route } of admin.listShards(keyspace)) ids.push(must(route?.shard, 'a shard').shardId);
+  return ids;
+}
+
+t.test('the standby stays whole and read-only while the shards of both sides split and merge', async (t) => {
+  const sites = await startSites(t);
+  const [source, standby] = sites;
+  const pair = await Pair.create(t, sites, {});
+  const { raw } = await pair.connect(source);
+  const keys = ['a', 'k', 'z'];
+  let round = 0;
+  const check = async (): Promise<void> => {
+    const value = String(++round);
+    await raw.write({ mutations: keys.map((key) => ({ type: 'set', key, value })) });
+    await pair.caughtUp();
+    t.strictSame(await pair.entries(standby), await pair.entries(source));
+    for (const key of keys) {
+      await assertRejects(
+        t,
+        pair.with(standby, (client) => client.set(key, 'own')),
+        withReason('KEYSPACE_READ_ONLY'),
+      );
+    }
+  };
+  const mirror = pair.start();
+  await check();
+  for (const [{ saved }, splitKey] of [
+    [standby, 'f'],
+    [source, 'h'],
+    [standby, 'p'],
+  ] as const) {
+    const shardId = must((await listShardIds(saved.admin, pair.name)).at(-1), 'a shard');
+    await Promise.all([
+      retryUntilDone('a split', () => saved.admin.splitShard({ shardId, splitKey, wait: true })),
+      check(),
+    ]);
+    await check();
+  }
+  for (const { saved } of [standby, source, standby]) {
+    const [shardId = 0, targetShardId = 0] = await listShardIds(saved.admin, pair.name);
+    await Promise.all([
+      retryUntilDone('a merge', () => saved.admin.mergeShards({ shardId, targetShardId, wait: true })),
+      check(),
+    ]);
+    await check();
+  }
+  t.equal((await pair.state()).shards, 1);
+  await mirror.stop();
+  t.equal(mirror.logs.filter((text) => text.startsWith('copying')).length, 1);
+});
+
+t.test('a mirror reports a partition from either cluster, and continues after it', async (t) => {
+  const sites = await startSites(t);
+  const [source, standby] = sites;
+  const pair = await Pair.create(t, sites);
+  const { raw } = await pair.connect(source);
+  const mirror = pair.start();
+  await pair.caughtUp();
+  source.cluster.partition(['clients'], [1, 'placement']);
+  await pair.advance(2 * requestTimeoutMs);
+  await logged(mirror, /was interrupted and will continue: at the source: /);
+  const { warnings } = await standby.saved.admin.clusterStatus();
+  t.ok(warnings.some(({ problem }) => problem.includes('does not follow its source: at the source: ')));
+  source.cluster.heal();
+  await pair.advance(10_000);
+  standby.cluster.partition(['clients'], [1, 'placement']);
+  await raw.write({ mutations: [...sets('a', 2), ...sets('z', 2)] });
+  await pair.advance(300_000);
+  await logged(mirror, /was interrupted and will continue: (?!at the source)/);
+  standby.cluster.heal();
+  await pair.advance(10_000);
+  await pair.caughtUp();
+  t.strictSame(await pair.entries(standby), await pair.entries(source));
+  await mirror.stop();
+});
+
+t.test('failing back before the reverse mirror has ever run keeps the writes of the meantime', async (t) => {
+  const sites = await startSites(t);
+  const pair = await Pair.create(t, sites);
+  await pair.sync();
+  await switchOver(pair.options());
+  await pair.with(pair.standby, (client) => client.set('a', 'meantime'));
+  await switchOver(pair.reversed.options());
+  t.strictSame(await pair.entries(pair.source), ['a=meantime 0 0']);
+});

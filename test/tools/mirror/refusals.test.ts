@@ -1,0 +1,133 @@
+import t from 'tap';
+import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
+import { resetStandby } from '../../../src/tools/mirror/standby.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { logged, Pair, retainMs, startSites, type Tamper, withReason } from './support/mirror_rig.js';
+
+t.setTimeout(120_000);
+const sites = await startSites(t);
+const [source, standby] = sites;
+const confirmed = (): void => undefined;
+
+t.test('a keyspace is not its own standby, but another one of its cluster can be', async (t) => {
+  const pair = await Pair.create(t, [source, source]);
+  await assertRejects(t, pair.start().ended, withReason('SAME_KEYSPACE'));
+  await assertRejects(t, resetStandby(pair.options(), confirmed), withReason('SAME_KEYSPACE'));
+  await assertRejects(t, switchOver(pair.options()), withReason('SAME_KEYSPACE'));
+  await (await pair.connect(source)).raw.set('a', 'v');
+  const mirror = pair.start({ name: 'sibling' });
+  await logged(mirror, /following/);
+  t.strictSame(await new Pair(t, source, source, 'sibling').entries(source), ['a=v 0 0']);
+  await mirror.stop();
+});
+
+t.test('swapped arguments change nothing, even if the source is empty', async (t) => {
+  const pair = await Pair.create(t, sites);
+  await pair.sync();
+  const swapped = pair.reversed;
+  await assertRejects(t, swapped.start().ended, withReason('SWAPPED'));
+  await assertRejects(t, resetStandby(swapped.options(), confirmed), withReason('SWAPPED'));
+  await assertRejects(t, switchOver(swapped.options()), withReason('SWAPPED'));
+  await assertRejects(t, forcePromotion(swapped.options()), withReason('NOT_A_STANDBY'));
+  assertMatch(t, await pair.state(source), { claim: undefined, record: undefined });
+});
+
+t.test('a keyspace with entries becomes a standby only by a confirmed reset', async (t) => {
+  const pair = await Pair.create(t, sites);
+  await Pair.create(t, [standby, source], {}, pair.name);
+  await (await pair.connect(source)).raw.set('a', 'source');
+  const { raw } = await pair.connect(standby);
+  await raw.set('b', 'own');
+  await assertRejects(t, pair.start({ recopy: true }).ended, withReason('NOT_EMPTY'));
+  const decline = (): never => {
+    throw new Error('not confirmed');
+  };
+  await assertRejects(t, resetStandby(pair.options(), decline), /not confirmed/);
+  assertMatch(t, await pair.state(), { claim: undefined });
+  await resetStandby(pair.options(), confirmed);
+  await pair.sync();
+  t.strictSame(await pair.entries(standby), ['a=source 0 0']);
+});
+
+t.test('a write that arrives while an empty keyspace is adopted is kept', async (t) => {
+  const pair = await Pair.create(t, sites);
+  await Pair.create(t, [standby, source], {}, pair.name);
+  const { raw } = await pair.connect(standby);
+  const writeFirst: Tamper = ({ mirror }) => {
+    const command = mirror.command.bind(mirror);
+    mirror.command = async (change, ...rest) => {
+      if (change.record?.role === MirrorRole.ADOPTING) await raw.set('late', 'v');
+      return command(change, ...rest);
+    };
+  };
+  await assertRejects(t, pair.start({}, writeFirst).ended, withReason('NOT_EMPTY'));
+  await raw.set('later', 'v');
+  t.strictSame(await pair.entries(standby), ['late=v 0 0', 'later=v 0 0']);
+});
+
+t.test('a source without history and a standby of another kind are rejected', async (t) => {
+  const plain = new Pair(t, source, standby, 'plain');
+  await source.saved.admin.createKeyspace('plain', { replicas: 1, wait: true });
+  await assertRejects(t, plain.start().ended, { message: /skerry keyspace history set plain/ });
+  await assertRejects(t, plain.state(), { code: 'KEYSPACE_NOT_FOUND' }, 'no standby was created');
+  const pair = await Pair.create(t, sites);
+  await standby.saved.admin.createKeyspace(pair.name, { replicas: 1, shards: 2, wait: true });
+  await assertRejects(t, pair.start().ended, withReason('PARTITIONING_DIFFERS'));
+  const missing = new Pair(t, source, standby, 'missing');
+  await assertRejects(t, missing.start().ended, { code: 'KEYSPACE_NOT_FOUND', message: /^at the source: / });
+});
+
+t.test('the standby outlives a source that is dropped and created again', async (t) => {
+  const pair = await Pair.create(t, sites);
+  await (await pair.connect(source)).raw.set('a', 'old');
+  const mirror = pair.start({ recopy: true });
+  await pair.caughtUp();
+  await source.saved.admin.dropKeyspace(pair.name);
+  await Pair.create(t, sites, {}, pair.name);
+  await assertRejects(t, mirror.ended, { code: 'KEYSPACE_NOT_FOUND', message: /^at the source: / });
+  const { warnings } = await standby.saved.admin.clusterStatus();
+  t.ok(warnings.some(({ problem }) => problem.includes(`${pair.name} does not follow its source`)));
+  const recreated = { message: /was dropped and created again/, ...withReason('OTHER_SOURCE') };
+  await assertRejects(t, pair.start({ recopy: true }).ended, recreated);
+  await assertRejects(t, switchOver(pair.options()), recreated);
+  await forcePromotion(pair.options());
+  t.strictSame(await pair.entries(standby), ['a=old 0 0']);
+});
+
+t.test('a mirror ends if its standby is dropped', async (t) => {
+  const pair = await Pair.create(t, sites);
+  const mirror = pair.start();
+  await pair.caughtUp();
+  await standby.saved.admin.dropKeyspace(pair.name);
+  await assertRejects(t, mirror.ended, { code: 'KEYSPACE_NOT_FOUND' });
+  const { warnings } = await standby.saved.admin.clusterStatus();
+  t.notOk(
+    warnings.some(({ problem }) => problem.includes(`${pair.name} `)),
+    'its report no longer counts',
+  );
+});
+
+t.test('a cursor that the history no longer reaches is reported, and copied again only on request', async (t) => {
+  const pair = await Pair.create(t, sites);
+  const { raw } = await pair.connect(source);
+  await raw.set('a', 'old');
+  await pair.sync();
+  await raw.history.setRetention(0);
+  await raw.write({
+    mutations: [
+      { type: 'delete', key: 'a' },
+      { type: 'set', key: 'b', value: 'new' },
+    ],
+  });
+  await raw.history.setRetention(retainMs);
+  const expired = { message: /skerry mirror reset/, ...withReason('CURSOR_EXPIRED') };
+  await assertRejects(t, pair.start().ended, expired);
+  await assertRejects(t, switchOver(pair.options()), expired);
+  t.strictSame(await pair.entries(standby), ['a=old 0 0']);
+  await raw.set('c', 'the source was not frozen');
+  const mirror = pair.start({ recopy: true });
+  await pair.caughtUp();
+  t.strictSame(await pair.entries(standby), await pair.entries(source));
+  await mirror.stop();
+});
