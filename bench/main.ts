@@ -31,6 +31,7 @@ const workloads: Readonly<Record<string, string>> = {
   overload: 'three times the load that the cluster can sustain',
   watch: 'the delay of watch events and the cost of idle watches',
   history: 'puts with the change log, and the delay and speed of feeds and snapshots',
+  mirror: 'the lag of a standby cluster, and what its mirror costs the source',
   expiry: 'puts while many entries expire',
   backup: 'backup throughput and its effect on puts',
   soak: 'memory, latency and disk usage over time',
