@@ -21,6 +21,14 @@ export const idsPerCallMax: number = 1_024;
 export const reportedIdMax: number = 2 ** 42;
 /** Maximum labels of one store, not counting `machine`, and maximum bytes of each name and value. */
 export const labelsPerStoreMax = 32;
+/** Maximum leader preferences of a policy after the first. A shard has no more voters to serve them. */
+export const leaderFallbacksMax = 6;
+/** Maximum entries of a policy's never_lead, which every store is matched against. */
+export const neverLeadRulesMax = 16;
+/** Maximum labels over which a policy spreads, such as region, zone, room and rack. */
+export const spreadLevelsMax = 4;
+/** The labels or values that an error lists as a hint. */
+export const labelValuesListedMax = 32;
 export const labelBytesMax = 256;
 /** The longest address that a store may register. */
 export const addressBytesMax = 512;

@@ -72,6 +72,7 @@ export class Store {
     const store = new Store(parts);
     await store.addresses.load();
     await store.catalog.load();
+    await store.replicas.leaderRanks.load();
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
     await store.logRetention.load();
@@ -163,6 +164,7 @@ export class Store {
       audit,
       addresses: this.addresses,
       catalog: this.catalog,
+      leaderRanks: replicas.leaderRanks,
       limiters: this.kv.limiters,
       access,
       fatal,

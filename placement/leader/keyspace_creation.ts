@@ -17,6 +17,7 @@ import {
   splitKeysMax,
   storesWaitMs,
 } from '../limits.js';
+import { leaderRank } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText, type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import type { ShardPlan } from '../state/commands.js';
 import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../state/state_records.js';
@@ -229,10 +230,8 @@ function storesThatAccept(work: LeaderWork, rules: PlacementRules): StoreRecord[
  * Returns an error if the stores' labels cannot satisfy the policy of a new keyspace. A policy that is set
  * later is allowed to wait for suitable stores.
  */
-function checkPlacementRules(
-  stores: readonly StoreRecord[],
-  { spread, spreadOver, leaderOn }: PlacementRules,
-): TypedError | null {
+function checkPlacementRules(stores: readonly StoreRecord[], rules: PlacementRules): TypedError | null {
+  const { spread, spreadOver, leaderOn } = rules;
   const values = distinctValues(stores, spread);
   if (values < spreadOver) {
     const message =
@@ -240,8 +239,9 @@ function checkPlacementRules(
       `but the stores that may hold voters have only ${values}`;
     return failedPrecondition('TOO_FEW_PLACES', message);
   }
-  if (stores.some((store) => hasLabels(store, leaderOn))) return null;
-  return failedPrecondition('NO_LEADER_PLACE', `no store that may hold voters has ${labelsText(leaderOn)}`);
+  if (stores.some((store) => leaderRank(rules, store) === 0)) return null;
+  const lack = leaderOn.length === 0 ? 'is ready and may lead' : `has ${labelsText(leaderOn)}`;
+  return failedPrecondition('NO_LEADER_PLACE', `no store that may hold voters ${lack}`);
 }
 
 function tooFewStores(stores: readonly StoreRecord[], { voters: replicaCount, votersOn }: PlacementRules): TypedError {

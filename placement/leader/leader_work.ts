@@ -313,6 +313,7 @@ export class LeaderWork {
     this.#eventWatch.stateChanged(changes);
     if (changes.access) this.sessions.accessChanged();
     if (changes.clusterVersion) this.sessions.versionChanged();
+    if (changes.clusterVersion || changes.stores.size + changes.keyspaces.size > 0) this.sessions.rankingsChanged();
     for (const shardId of changes.targets) this.planner.shardChanged(shardId);
     if (changes.keyspaces.size > 0) this.#updateAllowances();
     for (const keyspaceId of changes.keyspaces) {

@@ -1,9 +1,11 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Runtime } from '../../src/base/runtime.js';
 import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
 import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import { type StoreCommand, StoreSessionResponse } from '../../src/net/gen/skerry/v1/placement.js';
+import { type LeaderRankings, type StoreCommand, StoreSessionResponse } from '../../src/net/gen/skerry/v1/placement.js';
 import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
 import type { KeyspaceAllowances } from './keyspace_allowances.js';
+import { buildLeaderRankings } from './leader_rankings.js';
 import { commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
 import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -37,6 +39,8 @@ interface SessionState extends StoreSession {
   allowancesDue: boolean;
   /** True until the store has been sent the current limit on snapshots. */
   snapshotRateDue: boolean;
+  /** True until the store has been sent the current leader rankings. */
+  rankingsDue: boolean;
   /** The keys of the catalog rows that the store has not been sent yet. */
   catalogDue: Set<string> | 'all';
   /** The sequence of the last range delete that was audited, until the store has been sent it. */
@@ -53,6 +57,8 @@ export class StoreSessions {
   readonly #byStore = new Map<number, SessionState>();
   #flushPending = false;
   #snapshotRate = 0;
+  /** The current rankings, once they have been built. */
+  #rankings: LeaderRankings | undefined;
   readonly #runtime: Runtime;
   readonly #state: () => ClusterState;
   readonly #memberList: () => MemberList;
@@ -106,6 +112,7 @@ export class StoreSessions {
       versionDue: true,
       allowancesDue: true,
       snapshotRateDue: true,
+      rankingsDue: true,
       catalogDue: 'all',
       auditedDue: undefined,
       blocked: false,
@@ -170,6 +177,15 @@ export class StoreSessions {
     this.#scheduleFlush();
   }
 
+  /** Called when the stores, the keyspaces or the cluster version have changed. */
+  rankingsChanged(): void {
+    const before = this.#rankings;
+    this.#rankings = buildLeaderRankings(this.#state());
+    if (isDeepStrictEqual(before, this.#rankings)) return;
+    for (const session of this.#byStore.values()) session.rankingsDue = true;
+    this.#scheduleFlush();
+  }
+
   setSnapshotRate(bytesPerSecond: number): void {
     this.#snapshotRate = bytesPerSecond;
     for (const session of this.#byStore.values()) session.snapshotRateDue = true;
@@ -213,6 +229,7 @@ export class StoreSessions {
       session.versionDue ||
       session.allowancesDue ||
       session.snapshotRateDue ||
+      session.rankingsDue ||
       session.auditedDue !== undefined ||
       this.#isCatalogDue(session);
     while (!session.blocked && hasPendingUpdates()) {
@@ -240,6 +257,8 @@ export class StoreSessions {
     session.allowancesDue = false;
     const snapshotBytesPerSecond = session.snapshotRateDue ? this.#snapshotRate : undefined;
     session.snapshotRateDue = false;
+    const leaderRankings = session.rankingsDue ? (this.#rankings ??= buildLeaderRankings(state)) : undefined;
+    session.rankingsDue = false;
     const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
     const auditedThrough = session.auditedDue;
@@ -249,7 +268,7 @@ export class StoreSessions {
       weight += commandWeight(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
-    const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough };
+    const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough, leaderRankings };
     return { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, ...updates };
   }
 }

@@ -53,6 +53,7 @@ const rejectionTexts = {
   diskFilling: 'has a disk that is nearly full',
   fewerZones: 'would concentrate replicas in one zone',
   leaderPlace: 'would leave no voter on a store that the policy allows to lead',
+  successorPlace: 'would leave no voter on a store that should take over from the leader',
 } as const;
 export type RejectionKind = keyof typeof rejectionTexts;
 

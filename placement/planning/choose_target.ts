@@ -1,10 +1,13 @@
+import { hasRefinedRules } from '../../src/model/placement_policy.js';
 import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { Rejection, RejectionKind } from './blocking_reason.js';
 import { countOnSameMachine, distinctValues, isOnSeparateHost } from './isolation.js';
 import { replicaBaseBytes } from '../limits.js';
 import { computeZoneExcess } from './rules/fit.js';
-import { hasLabels, type PlacementRules, spreadCounted } from './rules/placement_rules.js';
+import { hasLeaderRules, leaderRank, neverRank, selectBestRanked } from './rules/leader_rank.js';
+import { hasLabels, labelValue, type PlacementRules, spreadCounted } from './rules/placement_rules.js';
+import { computePenalty, locationClass } from './rules/refinements.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import { hasSpace, type StoreLoad, type StoreLoads } from '../view/store_loads.js';
 
@@ -81,11 +84,12 @@ export type TargetChoice =
  * Chooses the best store for a new replica of the shard. The store must have the labels that the rules
  * require, and its host must not have another replica. Candidates are ranked by these criteria:
  *
- * 1. The store has the leader labels, if no other voter has them.
+ * 1. The store has the first leader rank, if no other voter has it.
  * 2. Its disk is not nearly full.
  * 3. The voters span as many zones as possible, and no zone has a majority.
- * 4. Its machine has the fewest voters.
- * 5. It has the lowest replica score.
+ * 4. The voters are spread over the nested labels, and can succeed the leader (rules/refinements.ts).
+ * 5. Its machine has the fewest voters.
+ * 6. It has the lowest replica score.
  *
  * `withoutStoreId` is the store whose replica is being replaced, or 0.
  */
@@ -101,34 +105,38 @@ export function findTarget(
   const voters = voterHolders(view, shard, withoutStoreId);
   const holderIds = new Set(shard.replicas.map((r) => r.storeId));
   const wantsLeaderLocation =
-    role.for === 'voter' && rules.leaderOn.length > 0 && !voters.some((s) => hasLabels(s, rules.leaderOn));
+    role.for === 'voter' && hasLeaderRules(rules) && !voters.some((s) => leaderRank(rules, s) === 0);
   const labels = role.for === 'voter' ? rules.votersOn : role.on;
   const rejected: Rejection[] = [];
   const rankZone = zoneRanker(rules, voters);
+  const findPenalty = role.for === 'voter' ? penaltyFinder(rules, voters) : () => 0;
   let best: StoreLoad | null = null;
   let bestRank = -1;
-  const isBetter = (load: StoreLoad, rank: number): boolean =>
-    best === null || rank > bestRank || (rank === bestRank && replicaScore(load) < replicaScore(best));
+  let bestPenalty = 0;
+  const isBetter = (load: StoreLoad, rank: number, penalty: number): boolean =>
+    best === null || (rank - bestRank || bestPenalty - penalty || replicaScore(best) - replicaScore(load)) > 0;
   for (const load of loads.values()) {
     const { store } = load;
-    const leaderLocation = wantsLeaderLocation && hasLabels(store, rules.leaderOn) ? leaderLocationRank : 0;
+    const leaderLocation = wantsLeaderLocation && leaderRank(rules, store) === 0 ? leaderLocationRank : 0;
     const zones = rankZone(store);
     const space = hasSpace(load) ? 1 : 0;
     // If the policy requires a number of zones, zones take precedence over free space.
     const location = leaderLocation + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
     // In a large cluster this skips most stores before the costly checks. Once there is a candidate, their
     // rejections are not needed.
-    if (!isBetter(load, location)) continue;
+    const locationPenalty = findPenalty(store);
+    if (!isBetter(load, location, locationPenalty)) continue;
     const kind = rejectionFor(view, load, holderIds, labels, others);
     if (kind !== null) {
       if (store.storeId !== withoutStoreId) rejected.push({ storeId: store.storeId, kind });
       continue;
     }
     // The fraction only decides between stores that are equal in all of the above.
-    const rank = location - countOnSameMachine(store, voters) / (voters.length + 1);
-    if (isBetter(load, rank)) {
+    const penalty = locationPenalty + countOnSameMachine(store, voters) / (voters.length + 1);
+    if (isBetter(load, location, penalty)) {
       best = load;
-      bestRank = rank;
+      bestRank = location;
+      bestPenalty = penalty;
     }
   }
   return best === null ? { store: null, rejected } : { store: best.store };
@@ -138,7 +146,7 @@ export function findTarget(
 function zoneRanker(rules: PlacementRules, voters: readonly StoreRecord[]): (store: StoreRecord) => number {
   const ranks = new Map<string | undefined, number>();
   return (store) => {
-    const zone = store.labels.find(({ key }) => key === rules.spread)?.value;
+    const zone = labelValue(store, rules.spread);
     let rank = ranks.get(zone);
     if (rank === undefined) {
       const after = [...voters, store];
@@ -146,6 +154,18 @@ function zoneRanker(rules: PlacementRules, voters: readonly StoreRecord[]): (sto
       ranks.set(zone, rank);
     }
     return rank;
+  };
+}
+
+/** Returns a function that computes the penalty of the voters after adding a store, once per location. */
+function penaltyFinder(rules: PlacementRules, voters: readonly StoreRecord[]): (store: StoreRecord) => number {
+  if (!hasRefinedRules(rules)) return () => 0;
+  const penalties = new Map<string, number>();
+  return (store) => {
+    const name = locationClass(rules, store);
+    const penalty = penalties.get(name) ?? computePenalty(rules, [...voters, store]);
+    penalties.set(name, penalty);
+    return penalty;
   };
 }
 
@@ -178,24 +198,28 @@ function candidates(view: ClusterView, shard: ShardRecord, fromStoreId: number, 
   });
 }
 
-/** The candidates for leadership whose stores have the policy's leader labels. */
+/** The best-ranked candidates for leadership, unless they should never lead or rank below the leader. */
 export function eligibleSuccessors(
   { view, loads }: { readonly view: ClusterView; readonly loads: StoreLoads },
   shard: ShardRecord,
   fromStoreId: number,
 ): StoreLoad[] {
-  const { leaderOn } = view.effectiveRules(shard);
-  return candidates(view, shard, fromStoreId, loads).filter(({ store }) => hasLabels(store, leaderOn));
+  const rules = view.effectiveRules(shard);
+  const from = view.state.stores.get(fromStoreId);
+  const fromRank = from === undefined ? neverRank : leaderRank(rules, from);
+  return selectBestRanked(rules, candidates(view, shard, fromStoreId, loads)).filter(({ store }) => {
+    const rank = leaderRank(rules, store);
+    return rank !== neverRank && rank <= fromRank;
+  });
 }
 
-/** Chooses the next leader's store: preferably one with the leader labels, then by lowest leader score. */
+/** Chooses a successor for a leader that has to go: by the policy's ranks, then by lowest leader score. */
 export function chooseSuccessor(
   view: ClusterView,
   shard: ShardRecord,
   fromStoreId: number,
   loads: StoreLoads,
 ): StoreRecord | null {
-  const fitting = eligibleSuccessors({ view, loads }, shard, fromStoreId);
-  const successors = fitting.length > 0 ? fitting : candidates(view, shard, fromStoreId, loads);
+  const successors = selectBestRanked(view.effectiveRules(shard), candidates(view, shard, fromStoreId, loads));
   return findLowestScore(successors, leaderScore)?.store ?? null;
 }

@@ -11,6 +11,7 @@ import {
   storeUsage,
 } from './choose_target.js';
 import type { BlockingReason, Rejection } from './blocking_reason.js';
+import { explainPolicy } from './explain_policy.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
 import { successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
@@ -23,7 +24,7 @@ import { plural } from '../../src/base/plural.js';
 
 /** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
-  /** The name of a checker or scheduler, or `operator`. */
+  /** The name of a checker or scheduler, or `operator`, `spread` or `leader-order`. */
   readonly by: string;
   /** The desired change, or an empty string if there is none. */
   readonly wants: string;
@@ -56,6 +57,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
     decisions.push({ by: 'operator', wants: `${plan.kind}: ${purpose}`, blocker });
   }
+  decisions.push(...explainPolicy(view, shard).map((decision) => ({ ...decision, blocker: null })));
   if (view.findLiveLeader(shard.shardId) === undefined)
     return [...decisions, toDecision(context, 'leader', leaderless)];
   for (const [name, check] of checkers) decisions.push(toDecision(context, name, check(context.planning, shard)));

@@ -1,8 +1,11 @@
 import HashRing from 'hashring';
 import { must } from '../../src/base/assert.js';
+import { hasRefinedRules } from '../../src/model/placement_policy.js';
 import { countOnSameMachine, distinctHosts, distinctValues, isOnSeparateHost } from './isolation.js';
 import { computeZoneExcess } from './rules/fit.js';
-import { hasLabels, type PlacementRules } from './rules/placement_rules.js';
+import { hasLeaderRules, leaderRank, selectBestRanked } from './rules/leader_rank.js';
+import type { PlacementRules } from './rules/placement_rules.js';
+import { computePenalty, locationClass } from './rules/refinements.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 
@@ -32,6 +35,8 @@ const vnodesPerStore = 40;
 interface Bin {
   readonly store: StoreRecord;
   readonly load: StoreLoad;
+  /** See locationClass(). */
+  readonly location: string;
   /** The maximum number of this keyspace's replicas that the store should have. */
   readonly cap: number;
   replicas: number;
@@ -46,16 +51,22 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
   const caps = fairCaps(loads, shards, replicaCount);
   const bins = new Map<number, Bin>();
   loads.forEach((load, i) =>
-    bins.set(load.store.storeId, { store: load.store, load, cap: caps[i] ?? 0, replicas: 0, leaders: 0 }),
+    bins.set(load.store.storeId, {
+      store: load.store,
+      load,
+      location: locationClass(rules, load.store),
+      cap: caps[i] ?? 0,
+      replicas: 0,
+      leaders: 0,
+    }),
   );
   const ring = buildRing(loads);
-  const zoneOf = ({ store }: Bin): string => store.labels.find(({ key }) => key === rules.spread)?.value ?? '';
-  const onePerZone = [...new Map([...bins.values()].map((bin) => [zoneOf(bin), bin])).values()];
+  const onePerLocation = [...new Map([...bins.values()].map((bin) => [bin.location, bin])).values()];
   const placed: Bin[][] = [];
   for (let i = 0; i < shards; i++) {
     const names = ring.range(`${options.seed}/${i}`, Math.min(loads.length, ringStoresMax));
     const preferred = names.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
-    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules, onePerZone);
+    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules, onePerLocation);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
   }
@@ -105,22 +116,22 @@ function fairCaps(loads: readonly StoreLoad[], shards: number, replicaCount: num
 }
 
 /**
- * Chooses stores in preference order: first one with the leader labels, then stores in different zones so
+ * Chooses stores in preference order: first one of the first leader rank, then stores in different zones so
  * that no zone has a majority, on different machines, and below their cap where possible. The hosts are
  * always distinct.
  */
-function chooseStores(order: readonly Bin[], rules: PlacementRules, onePerZone: readonly Bin[]): Bin[] {
-  const { voters: count, spread, leaderOn } = rules;
+function chooseStores(order: readonly Bin[], rules: PlacementRules, onePerLocation: readonly Bin[]): Bin[] {
+  const { voters: count, spread } = rules;
   const chosen: Bin[] = [];
   const take = (inZone: (bin: Bin) => boolean, allowed: (bin: Bin) => boolean): void => {
     // If no zone qualifies, the search would examine every store in vain.
-    if (!onePerZone.some(inZone)) return;
+    if (!onePerLocation.some(inZone)) return;
     for (const bin of order) {
       if (chosen.length === count) return;
       if (chosen.includes(bin) || !inZone(bin) || !allowed(bin) || !isOnSeparateHost(bin.store, toStores(chosen)))
         continue;
       chosen.push(bin);
-      if (!onePerZone.some(inZone)) return;
+      if (!onePerLocation.some(inZone)) return;
     }
   };
   /** Fills the machines evenly, and on each of them prefers stores below their cap. */
@@ -129,6 +140,19 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules, onePerZone: 
       const fits = (bin: Bin): boolean => countOnSameMachine(bin.store, toStores(chosen)) <= sharing;
       take(inZone, (bin) => belowCap(bin) && fits(bin));
       take(inZone, fits);
+    }
+  };
+  /** Takes one store at a time, from the locations with the lowest penalty that have one. */
+  const takeByPenalty = (inZone: (bin: Bin) => boolean): void => {
+    for (let before = -1; before < chosen.length && chosen.length < count;) {
+      const taken = (before = chosen.length);
+      const stores = toStores(chosen);
+      const penalties = new Map(
+        onePerLocation.filter(inZone).map((bin) => [bin.location, computePenalty(rules, [...stores, bin.store])]),
+      );
+      for (const penalty of [...new Set(penalties.values())].sort((a, b) => a - b)) {
+        takeByMachine((bin) => chosen.length === taken && penalties.get(bin.location) === penalty);
+      }
     }
   };
   const addsZone = (bin: Bin): boolean => {
@@ -140,14 +164,15 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules, onePerZone: 
     return computeZoneExcess(rules, [...stores, bin.store]) > computeZoneExcess(rules, stores);
   };
   const belowCap = (bin: Bin): boolean => bin.replicas < bin.cap;
-  if (leaderOn.length > 0) {
-    const leaderBins = order.filter((bin) => hasLabels(bin.store, leaderOn));
+  if (hasLeaderRules(rules)) {
+    const leaderBins = order.filter((bin) => leaderRank(rules, bin.store) === 0);
     const leaderBin = leaderBins.find(belowCap) ?? leaderBins[0];
     if (leaderBin !== undefined) chosen.push(leaderBin);
   }
-  takeByMachine(addsZone);
-  takeByMachine((bin) => !addsZoneExcess(bin));
-  takeByMachine(() => true);
+  const takeBest = hasRefinedRules(rules) ? takeByPenalty : takeByMachine;
+  takeBest(addsZone);
+  takeBest((bin) => !addsZoneExcess(bin));
+  takeBest(() => true);
   return chosen;
 }
 
@@ -180,33 +205,32 @@ function balanceBins(placed: Bin[][], bins: readonly Bin[], rules: PlacementRule
 }
 
 function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rules: PlacementRules): Bin | null {
-  const { spread, leaderOn } = rules;
+  const { spread } = rules;
   const others = toStores(chosen.filter((other) => other !== from));
   const before = [...others, from.store];
   const zones = distinctValues(before, spread);
   const zoneExcess = computeZoneExcess(rules, before);
-  // The only replica on a store with the leader labels may move only to another store with those labels.
-  const isOnlyLeaderLocation = hasLabels(from.store, leaderOn) && !others.some((store) => hasLabels(store, leaderOn));
+  const penalty = computePenalty(rules, before);
+  const isPreferred = (store: StoreRecord): boolean => leaderRank(rules, store) === 0;
+  // The only replica on a store of the first leader rank may move only to another such store.
+  const isOnlyLeaderLocation = isPreferred(from.store) && !others.some(isPreferred);
   let best: Bin | null = null;
   for (const bin of bins) {
     const share = (bin.replicas + 1) / bin.load.weight;
     if (share > (from.replicas - 1) / from.load.weight || chosen.includes(bin)) continue;
     if (best !== null && share >= (best.replicas + 1) / best.load.weight) continue;
-    if (isOnlyLeaderLocation && !hasLabels(bin.store, leaderOn)) continue;
+    if (isOnlyLeaderLocation && !isPreferred(bin.store)) continue;
     const after = [...others, bin.store];
     if (!isOnSeparateHost(bin.store, others) || distinctValues(after, spread) < zones) continue;
     if (countOnSameMachine(bin.store, others) > countOnSameMachine(from.store, others)) continue;
-    if (computeZoneExcess(rules, after) <= zoneExcess) best = bin;
+    if (computeZoneExcess(rules, after) <= zoneExcess && computePenalty(rules, after) <= penalty) best = bin;
   }
   return best;
 }
 
 /** Assigns each shard's leader to the store with the smallest share of leaders, then evens out the shares. */
-function chooseFirstLeaders(placed: readonly (readonly Bin[])[], { leaderOn }: PlacementRules): Bin[] {
-  const successors = placed.map((chosen) => {
-    const fitting = chosen.filter((bin) => hasLabels(bin.store, leaderOn));
-    return fitting.length > 0 ? fitting : chosen;
-  });
+function chooseFirstLeaders(placed: readonly (readonly Bin[])[], rules: PlacementRules): Bin[] {
+  const successors = placed.map((chosen) => selectBestRanked(rules, chosen));
   const leaders = successors.map((chosen) => {
     const first = smallestShare(chosen);
     first.leaders++;

@@ -9,7 +9,8 @@ import type { StoreRecord } from '../state/state_records.js';
  * - `machine` is a preference. A store without a `host` label sets it by itself. It is not a constraint,
  *   because a cluster for development has all of its stores on one machine.
  * - `zone`, or the label that the keyspace's policy names, is a preference: the replicas should span as many
- *   values as possible, and no value should have a majority.
+ *   values as possible, and no value should have a majority. A policy may nest further labels in it
+ *   (rules/refinements.ts).
  */
 export function hostLabel(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
   const label = store.labels.find((l) => l.key === hostLabelKey);
@@ -57,17 +58,20 @@ export function countOnSameMachine(store: StoreRecord, others: readonly StoreRec
 
 /** Counts the pairs of stores that share a machine. An even spread over the machines has the fewest. */
 export function countMachinePairs(stores: readonly StoreRecord[]): number {
-  const machines = stores.map(machineName);
+  return countEqualPairs(stores.map(machineName));
+}
+
+export function countEqualPairs(names: readonly string[]): number {
   let pairs = 0;
-  for (const [at, machine] of machines.entries()) {
-    for (let earlier = 0; earlier < at; earlier++) if (machines[earlier] === machine) pairs++;
+  for (const [at, name] of names.entries()) {
+    for (let earlier = 0; earlier < at; earlier++) if (names[earlier] === name) pairs++;
   }
   return pairs;
 }
 
-/** The lowest possible result of countMachinePairs() for this many stores and machines. */
-export function minMachinePairs(stores: number, machines: number): number {
+/** The lowest possible result of countEqualPairs() for this many stores in this many locations. */
+export function minEqualPairs(stores: number, locations: number): number {
   let pairs = 0;
-  for (let at = 0; at < stores; at++) pairs += Math.floor(at / Math.max(1, machines));
+  for (let at = 0; at < stores; at++) pairs += Math.floor(at / Math.max(1, locations));
   return pairs;
 }

@@ -3,9 +3,9 @@ import type { OperatorTable } from '../operators/operator_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { type StoreLoad, storeLoads } from '../view/store_loads.js';
-import { distinctValues, machineName } from './isolation.js';
+import { machineName } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
-import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
+import { hasLabels, labelsText, locationPath, type PlacementRules, spreadLevels } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 
 /** The input of checkers and schedulers. It is valid for one tick of checks or one round of a scheduler. */
@@ -60,16 +60,14 @@ export class PlanningContext {
     return count;
   }
 
-  /** Counts the distinct values of the spread label among the stores that can accept a voter. */
-  spreadValues({ spread, votersOn }: PlacementRules): number {
-    const key = `${spread}/${labelsText(votersOn)}`;
+  /** Counts the locations, down to a level of the spread, of the stores that can accept a voter. */
+  spreadValues(rules: PlacementRules, depth = 1): number {
+    const { votersOn } = rules;
+    const key = `${spreadLevels(rules).slice(0, depth).join()}/${labelsText(votersOn)}`;
     let count = this.#values.get(key);
     if (count === undefined) {
       const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
-      count = distinctValues(
-        open.map((l) => l.store),
-        spread,
-      );
+      count = new Set(open.map(({ store }) => locationPath(rules, store, depth))).size;
       this.#values.set(key, count);
     }
     return count;

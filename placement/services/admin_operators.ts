@@ -17,6 +17,8 @@ import { describeStep, mergeBlocker, type Step, stepEffect } from '../operators/
 import type { PlacementMember } from '../group/placement_member.js';
 import type { ShardRecord, DesiredReplicas } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
+import { findNeverRule } from '../planning/rules/leader_rank.js';
+import { labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
@@ -338,6 +340,12 @@ export function transferLeader(ctx: LeaderContext, storeId: number): ChangeFor {
     const replica = presentOn(ctx, shard, storeId);
     if (replica.role !== ReplicaRole.VOTER)
       rejectPrecondition('NOT_A_VOTER', `the replica on store ${storeId} is a learner`);
+    const { view } = ctx.work;
+    const never = findNeverRule(view.effectiveRules(shard), view.state.stores.find(storeId));
+    if (never !== undefined) {
+      const problem = `store ${storeId} has ${labelsText(never)}, which the keyspace's policy lists in never_lead`;
+      rejectPrecondition('NEVER_LEADS', `${problem}: choose another store, or change the policy`);
+    }
     return { plan: buildAdminPlan(shard, 'transfer-leader', [{ kind: 'transferLeader', storeId }]) };
   };
 }

@@ -35,7 +35,7 @@ import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
 import { getLimits, setLimits } from './limits_service.js';
-import { checkPolicy, checkSpreadLabel, getPolicy, setPolicy } from './policy_service.js';
+import { checkPolicy, checkPolicyFits, getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
@@ -183,7 +183,7 @@ async function makeKeyspace(
 ): Promise<{ keyspace: Keyspace | undefined; changes: string[] }> {
   const { member, until } = ctx;
   const spec = checkKeyspaceRequest(request, request.policy === undefined ? null : checkPolicy(request.policy));
-  checkSpreadLabel(member, spec.rules);
+  checkPolicyFits(member, spec.rules);
   if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
   const keyspaceId = await createKeyspace(ctx, spec);
   if (request.wait) await until(() => member.state.keyspaces.get(keyspaceId)?.phase === 'ready');

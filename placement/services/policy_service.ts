@@ -1,11 +1,22 @@
+import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
+import { hasRefinedRules, refinedRulesName } from '../../src/model/placement_policy.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
 import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/net/gen/skerry/v1/admin.js';
-import { labelBytesMax, labelsPerStoreMax, replicaCountMax } from '../limits.js';
+import {
+  labelBytesMax,
+  labelsPerStoreMax,
+  leaderFallbacksMax,
+  neverLeadRulesMax,
+  replicaCountMax,
+  spreadLevelsMax,
+} from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { type PlacementRules, plainRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
-import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
+import { rejectArgument } from '../typed_failure.js';
+import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
 import type { LeaderContext } from './unary.js';
+import { requireClusterVersion } from './version_check.js';
 
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
 export async function setPolicy(
@@ -14,7 +25,7 @@ export async function setPolicy(
 ): Promise<{ changes: string[] }> {
   const keyspace = member.state.keyspaces.findNamed(name);
   const rules = checkPolicy(policy);
-  checkSpreadLabel(member, rules);
+  checkPolicyFits(member, rules);
   const changes = planPolicy(work.planner.context(), keyspace.keyspaceId, rules);
   if (!plan) await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId: keyspace.keyspaceId, rules });
   return { changes };
@@ -28,7 +39,8 @@ export function getPolicy(member: PlacementMember, name: string): { policy: Plac
 /** @throws TypedFailure InvalidArgument that names the field */
 export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules {
   if (policy === undefined) return rejectArgument('policy', 'POLICY_MISSING', 'a policy is required');
-  const { voters, votersOn, spread, spreadOver, leaderOn, learners } = policy;
+  const { voters, votersOn, spreadOver, leaderOn, learners } = policy;
+  const spread = policy.spread === '' ? spreadDefault : policy.spread;
   if (voters < 1 || voters > replicaCountMax) {
     rejectArgument('policy.voters', 'VOTERS_OUT_OF_RANGE', `a shard must have 1 to ${replicaCountMax} voters`);
   }
@@ -43,22 +55,56 @@ export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules
     rejectArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
   }
   for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);
-  return { voters, votersOn, spread: spread === '' ? spreadDefault : spread, spreadOver, leaderOn, learners };
+  return { voters, votersOn, spread, spreadOver, leaderOn, learners, ...checkRefinedRules(policy, spread) };
 }
 
-/**
- * A mistyped label would silently turn the spreading off. The other rules of a policy report by themselves
- * that no store fits them.
- */
-export function checkSpreadLabel({ state }: PlacementMember, { spread }: PlacementRules): void {
-  const known = new Set([...state.stores.all()].flatMap(({ labels }) => labels.map(({ key }) => key)));
-  if (spread === spreadDefault || spread === hostLabelKey || known.has(spread)) return;
-  const labels = known.size === 0 ? 'they have no labels' : `their labels are ${[...known].sort().join(', ')}`;
-  rejectPrecondition('UNKNOWN_LABEL', `no store has the label ${spread} to spread over: ${labels}`);
+/** Returns the rules of cluster version 6 that the policy has. Empty lists are omitted. */
+function checkRefinedRules(policy: PlacementPolicy, spread: string): Partial<PlacementRules> {
+  const keys = policy.spreadWithin?.keys ?? [];
+  const fallbacks = policy.leaderFallbacks?.selectors ?? [];
+  const never = policy.neverLead?.selectors ?? [];
+  const levels = [spread, ...keys];
+  if (
+    levels.length > spreadLevelsMax ||
+    new Set(levels).size < levels.length ||
+    (keys.length > 0 && !levels.every(fits))
+  ) {
+    const message = `spread takes up to ${spreadLevelsMax} different labels, each of 1 to ${labelBytesMax} bytes`;
+    rejectArgument('policy.spread_within', 'SPREAD_LEVELS_INVALID', message);
+  }
+  if (levels.slice(0, -1).includes(hostLabelKey)) {
+    const message = 'nothing can be nested in host: list the labels from the outermost, as in [region, zone, host]';
+    rejectArgument('policy.spread_within', 'SPREAD_LEVELS_INVALID', message);
+  }
+  if (fallbacks.length > leaderFallbacksMax || never.length > neverLeadRulesMax) {
+    const message = `a policy can have at most ${leaderFallbacksMax + 1} leader preferences, and ${neverLeadRulesMax} entries in never_lead`;
+    rejectArgument('policy', 'TOO_MANY_RULES', message);
+  }
+  const selectors = [...(fallbacks.length > 0 ? [{ on: policy.leaderOn }] : []), ...fallbacks, ...never];
+  for (const { on } of selectors) {
+    if (on.length > 0) checkLabels(on);
+    else rejectArgument('policy', 'LABEL_INVALID', 'each entry of leader and never_lead needs at least one label');
+  }
+  return {
+    ...(keys.length > 0 && { spreadWithin: { keys } }),
+    ...(fallbacks.length > 0 && { leaderFallbacks: { selectors: fallbacks } }),
+    ...(never.length > 0 && { neverLead: { selectors: never } }),
+  };
+}
+
+/** @throws TypedFailure FailedPrecondition if the cluster's version or labels do not fit the rules */
+export function checkPolicyFits({ state }: PlacementMember, rules: PlacementRules): void {
+  if (hasRefinedRules(rules)) requireClusterVersion(state, leaderPolicyVersion, refinedRulesName);
+  const stores = [...state.stores.all()].filter((store) => store.state !== 'tombstone');
+  checkSpreadLabels(stores, rules);
+  checkLeaderLabels(stores, rules);
+}
+
+function fits(text: string): boolean {
+  return text !== '' && Buffer.byteLength(text, 'utf8') <= labelBytesMax;
 }
 
 function checkLabels(rules: readonly LabelRule[]): void {
-  const fits = (text: string): boolean => text !== '' && Buffer.byteLength(text, 'utf8') <= labelBytesMax;
   for (const { key, values } of rules) {
     if (!fits(key) || values.length === 0 || !values.every(fits)) {
       rejectArgument(

@@ -2,6 +2,8 @@ import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
 import { profileMsMax } from '../base/limits.js';
 import { errorMessage } from '../base/thrown.js';
+import { findVersionLack, initialClusterVersion, leaderPolicyVersion } from '../model/cluster_version.js';
+import { hasRefinedRules, refinedRulesName } from '../model/placement_policy.js';
 import type { RpcMethod } from '../net/rpc/channel.js';
 import {
   AdminService,
@@ -39,7 +41,7 @@ import {
   validateWholeNumber,
 } from './core/arguments.js';
 import { createKeyspace, type KeyspaceCalls } from './core/create_keyspace.js';
-import { invalidArgument } from './errors.js';
+import { invalidArgument, SkerryError } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
 import {
   type ClusterOptions,
@@ -170,6 +172,7 @@ export class AdminClient {
   /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
   async createKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<Keyspace> {
     const request = toCreateRequest(name, options);
+    await this.#checkPolicyVersion(request.policy);
     const { splitKeys } = request;
     const isRange = request.partitioning === Partitioning.RANGE;
     const { deadlineMs } = this.#limits(false, request.wait);
@@ -401,7 +404,17 @@ export class AdminClient {
 
   /** Sets a keyspace's policy and returns the resulting changes. With `plan`, this is a dry run. */
   async setKeyspacePolicy(keyspace: string, policy: PlacementPolicy, plan = false): Promise<string[]> {
+    await this.#checkPolicyVersion(policy);
     return (await this.#change(AdminService.setKeyspacePolicy, { keyspace, policy, plan })).changes;
+  }
+
+  /** An earlier placement service would accept the policy without the rules that it does not know. */
+  async #checkPolicyVersion(policy: PlacementPolicy | undefined): Promise<void> {
+    if (policy === undefined || !hasRefinedRules(policy)) return;
+    const { clusterVersion = initialClusterVersion } = await this.#read(PlacementService.getClusterInfo, {});
+    const message = findVersionLack(clusterVersion, leaderPolicyVersion, refinedRulesName);
+    if (message !== null)
+      throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'VERSION_TOO_LOW' } });
   }
 
   async getKeyspacePolicy(keyspace: string): Promise<PlacementPolicy> {

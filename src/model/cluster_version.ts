@@ -9,7 +9,7 @@
  *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
  *   4  storage quotas and request rate limits of keyspaces
  *   5  a merge keeps the session watermarks of both shards; early rollback of transactions
- *   6  standby keyspaces
+ *   6  standby keyspaces; leader fallbacks, stores that never lead, and nested spread in policies
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -68,6 +68,9 @@ export const earlyRollbackVersion = 5;
 /** The first version in which a keyspace can be a standby, or be frozen for a switchover. */
 export const mirrorVersion = 6;
 
+/** The first version with leader fallbacks, stores that never lead, and nested spread. */
+export const leaderPolicyVersion = 6;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
@@ -92,6 +95,13 @@ export function versionConflict(server: string, supported: VersionRange, cluster
     return `${supports}, but the cluster has version ${cluster.active}: ${remedy}`;
   }
   return null;
+}
+
+/** Returns why a feature that needs `version` cannot be used yet, or null if it can. */
+export function findVersionLack({ active }: ClusterVersion, version: number, feature: string): string | null {
+  if (active >= version) return null;
+  const problem = `${feature} needs cluster version ${version}, but the cluster has version ${active}`;
+  return `${problem}: upgrade all servers, and see \`skerry cluster version\``;
 }
 
 export function describeVersionRange({ min, max }: VersionRange): string {

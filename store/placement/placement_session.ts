@@ -18,6 +18,7 @@ import type { KnownAddresses } from './known_addresses.js';
 import { catchUpCheckMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
 import type { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import type { StoreParts } from '../store_parts.js';
+import type { LeaderRanks } from './leader_ranks.js';
 import type { ShardReports } from './shard_reports.js';
 import type { StoredCatalog } from './stored_catalog.js';
 
@@ -34,6 +35,7 @@ interface PlacementSessionOptions extends Pick<
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
   readonly catalog: Pick<StoredCatalog, 'update'>;
+  readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
   readonly transport: Pick<StoreParts['transport'], 'setSnapshotRate'>;
   /** Called if the store has failed. */
@@ -186,6 +188,7 @@ export class PlacementSession {
     if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
+    if (response.leaderRankings !== undefined) this.#options.leaderRanks.update(response.leaderRankings).catch(fatal);
     if (response.snapshotBytesPerSecond !== undefined)
       this.#options.transport.setSnapshotRate(response.snapshotBytesPerSecond);
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);

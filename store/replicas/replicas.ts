@@ -30,6 +30,7 @@ import type { TimeSource } from '../clock/leader_clock.js';
 import type { RepairHost, ShardHost, SplitChild } from '../shard/shard_host.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
+import { LeaderRanks } from '../placement/leader_ranks.js';
 import type { StoreParts } from '../store_parts.js';
 
 type ReplicaEntry =
@@ -115,6 +116,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly ranges = new LocalRanges();
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
+  readonly leaderRanks: LeaderRanks;
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -139,6 +141,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#options = options;
     this.storeId = options.storeId;
     this.engine = options.engine;
+    this.leaderRanks = new LeaderRanks(options.engine);
     this.fail = options.fatal;
     this.takeChecksum = options.onChecksumRequest;
     this.locksChanged = options.locksChanged;

@@ -288,6 +288,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
     return 0;
   }
 
+  leaderRank(replicaId: number): number {
+    return this.#host.leaderRanks.rank(this.#current.keyspaceId, this.findHost(replicaId));
+  }
+
   openSnapshot(): Promise<StateSnapshot> {
     return openShardSnapshot(this.#host.engine, this.shardId);
   }

@@ -16,7 +16,7 @@ import {
 import { IdPool } from '../../../placement/operators/id_pool.js';
 import type { Operator } from '../../../placement/operators/operator.js';
 import { Planner } from '../../../placement/planning/planner.js';
-import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
+import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
 
@@ -136,17 +136,18 @@ export class SimCluster {
     return storeId;
   }
 
-  createKeyspace(shards: number, replicaCount = 3, profile: ShardProfile = {}): void {
+  /** `replicas` is a number of voters, or a policy. Returns the keyspace's id. */
+  createKeyspace(shards: number, replicas: number | PlacementRules = 3, profile: ShardProfile = {}): number {
     const loads = [...storeLoads(this.view, this.planner.table).values()];
-    const placed = must(
-      placeInitially({ seed: 'sim', shards, rules: plainRules(replicaCount), loads }),
-      'enough stores',
-    );
-    this.createPlacedKeyspace(placed, profile);
+    const rules = typeof replicas === 'number' ? plainRules(replicas) : replicas;
+    const placed = must(placeInitially({ seed: 'sim', shards, rules, loads }), 'enough stores');
+    const keyspaceId = this.createPlacedKeyspace(placed, profile);
+    if (typeof replicas !== 'number') this.apply({ kind: 'setKeyspaceRules', keyspaceId, rules });
+    return keyspaceId;
   }
 
   /** Creates a keyspace with one shard for each list of store ids, whose first store leads. */
-  createPlacedKeyspace(placed: readonly number[][], profile: ShardProfile = {}): void {
+  createPlacedKeyspace(placed: readonly number[][], profile: ShardProfile = {}): number {
     const shards = placed.length;
     const replicaCount = must(placed[0], 'a shard').length;
     const keyspaceId = this.apply({
@@ -180,6 +181,7 @@ export class SimCluster {
       this.shards.set(shard.shardId, made);
       this.#report(made);
     }
+    return keyspaceId;
   }
 
   /** Stops the store and all of its replicas. */
@@ -288,8 +290,10 @@ export class SimCluster {
   }
 
   #hasQuorum(sim: SimShard): boolean {
-    const voters = sim.shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
-    return voters.filter((r) => this.#isAlive(r.storeId)).length * 2 > voters.length;
+    return [ReplicaRole.INCOMING_VOTER, ReplicaRole.OUTGOING_VOTER].every((jointRole) => {
+      const voters = sim.shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER || role === jointRole);
+      return voters.filter((r) => this.#isAlive(r.storeId)).length * 2 > voters.length;
+    });
   }
 
   #lead(sim: SimShard, storeId: number): void {

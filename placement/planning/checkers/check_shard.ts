@@ -31,7 +31,12 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
   let deferred = healthy;
   for (const [, check] of checkers) {
     const result = check(context, shard);
-    if (result.kind === 'plan' || result.kind === 'blocked') return result;
+    if (result.kind === 'plan') return result;
+    if (result.kind === 'blocked') {
+      // Repairs stay blocked for as long as a zone is down, which is when the leader's fallbacks matter.
+      const transfer = checkLeaderLocation(context, shard);
+      return transfer.kind === 'plan' ? transfer : result;
+    }
     if (result.kind === 'deferred') deferred = result;
   }
   return deferred;

@@ -1,10 +1,12 @@
 import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
 import { findTarget, leaderScore, findLowestScore, eligibleSuccessors, voterHolders } from '../choose_target.js';
 import type { Rejection } from '../blocking_reason.js';
-import { minMachinePairs } from '../isolation.js';
+import { minEqualPairs } from '../isolation.js';
 import { moveSteps } from '../../operators/plans.js';
-import { type Fit, computeRuleFit, findImprovement, minZoneExcess } from '../rules/fit.js';
-import { hasLabels, labelsText, type PlacementRules } from '../rules/placement_rules.js';
+import { type Fit, computeRuleFit, findImprovement, isMinorCriterion, minZoneExcess } from '../rules/fit.js';
+import { describeRank, leaderPreferences, leaderRank } from '../rules/leader_rank.js';
+import { labelsText, type PlacementRules, spreadLevels } from '../rules/placement_rules.js';
+import { weighLevels } from '../rules/refinements.js';
 import type { PlanningContext } from '../planning_context.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
@@ -34,8 +36,7 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
     if (criterion === null) continue;
     // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
     // optional move.
-    const isOptional =
-      criterion === 'zoneExcess' || criterion === 'machinePairs' || (criterion === 'spread' && rules.spreadOver === 0);
+    const isOptional = isMinorCriterion(criterion) || (criterion === 'spread' && rules.spreadOver === 0);
     if (isOptional && !hasSpace(context.loads.get(found.store.storeId))) continue;
     const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
     return repair(shard, kind, describeViolation(criterion, rules, replica.storeId, found.store.storeId), steps);
@@ -46,7 +47,9 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
 /** A fast path that avoids the search, which examines every store for every voter. */
 function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
   if (fit.sharedHosts > 0 || fit.misplacedVoters > 0 || !fit.hasLeaderLocation) return false;
-  if (fit.machinePairs > 0 && fit.machinePairs > minMachinePairs(voters, context.machineCount(rules))) return false;
+  const minInnerPairs = weighLevels(rules, (depth) => minEqualPairs(voters, context.spreadValues(rules, depth)));
+  if (fit.innerPairs > minInnerPairs || fit.missingSuccessors > 0) return false;
+  if (fit.machinePairs > 0 && fit.machinePairs > minEqualPairs(voters, context.machineCount(rules))) return false;
   const zones = context.spreadValues(rules);
   const required = rules.spreadOver === 0 ? zones : rules.spreadOver;
   return fit.spread >= Math.min(voters, required) && fit.zoneExcess <= minZoneExcess(rules, zones);
@@ -64,7 +67,11 @@ function describeViolation(
     case 'misplacedVoters':
       return `store ${fromStoreId} does not have ${labelsText(rules.votersOn)}`;
     case 'hasLeaderLocation':
-      return `no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`;
+      return describeMissingLeader(rules);
+    case 'innerPairs':
+      return `store ${toStoreId} spreads the voters better over ${spreadLevels(rules).slice(1).join(' and ')}`;
+    case 'missingSuccessors':
+      return `store ${toStoreId} is a better successor to the leader than store ${fromStoreId}`;
     case 'spread':
       return `store ${toStoreId} is in a ${rules.spread} of its own`;
     case 'zoneExcess':
@@ -72,6 +79,11 @@ function describeViolation(
     case 'machinePairs':
       return `store ${fromStoreId} shares its machine with another replica`;
   }
+}
+
+function describeMissingLeader({ leaderOn }: PlacementRules): string {
+  if (leaderOn.length === 0) return 'all voters are on stores that should never lead';
+  return `no voter is on a store with the leader's labels: ${labelsText(leaderOn)}`;
 }
 
 /**
@@ -83,23 +95,29 @@ function reportViolation(rules: PlacementRules, fit: Fit, voters: number, reject
   if (fit.misplacedVoters > 0) {
     return unmovable(`${fit.misplacedVoters} of its voters are not on stores with ${labelsText(rules.votersOn)}`);
   }
-  if (!fit.hasLeaderLocation)
-    return unmovable(`no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`);
+  if (!fit.hasLeaderLocation) return unmovable(describeMissingLeader(rules));
   const required = Math.min(rules.spreadOver, voters);
   if (fit.spread >= required) return healthy;
   const reason = `its voters are in ${fit.spread} of ${required} values of ${rules.spread}`;
   return blocked(kind, reason, { kind: 'label', label: 'the policy', wanted: `${required} values of ${rules.spread}` });
 }
 
-/** Transfers leadership to a voter whose store has the policy's leader labels. */
+/** Transfers leadership to a voter whose store the policy ranks higher. */
 export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
-  const { leaderOn } = view.effectiveRules(shard);
+  const rules = view.effectiveRules(shard);
   const leaderKind = 'place-leader';
   const leaderStore = view.state.stores.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
-  if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return healthy;
-  const successor = findLowestScore(eligibleSuccessors(context, shard, leaderStore.storeId), leaderScore);
-  const reason = `the leader should be on a store with ${labelsText(leaderOn)}`;
-  if (successor === null) return blocked(leaderKind, reason, { kind: 'noSuccessor' });
-  return repair(shard, leaderKind, reason, [{ kind: 'transferLeader', storeId: successor.store.storeId }]);
+  const rank = leaderStore === undefined ? 0 : leaderRank(rules, leaderStore);
+  if (leaderStore === undefined || rank === 0) return healthy;
+  const describe = (wanted: number): string => `the leader should be on ${describeRank(rules, wanted)}`;
+  const successor = findLowestScore(eligibleSuccessors(context, shard, leaderStore.storeId), leaderScore)?.store;
+  if (successor !== undefined && leaderRank(rules, successor) < rank) {
+    const steps = [{ kind: 'transferLeader', storeId: successor.storeId } as const];
+    return repair(shard, leaderKind, describe(leaderRank(rules, successor)), steps);
+  }
+  // A leader on a fallback is what the policy asks for.
+  const isFallback = rank < leaderPreferences(rules).length;
+  const desired = { kind: leaderKind, reason: describe(0) };
+  return { kind: isFallback ? 'deferred' : 'blocked', desired, blocker: { kind: 'noSuccessor' } };
 }

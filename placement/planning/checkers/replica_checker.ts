@@ -104,6 +104,8 @@ function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voter
       store !== undefined && !hasLabels(store, rules.votersOn) ? 1 : 0,
       findRegression(fit, left) === null ? 1 : 0,
       -left.zoneExcess,
+      -left.innerPairs,
+      -left.missingSuccessors,
       -left.machinePairs,
       replica.storeId === leaderStoreId ? 0 : 1,
       load === undefined ? 0 : replicaScore(load),

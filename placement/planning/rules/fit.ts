@@ -1,6 +1,8 @@
 import { countMachinePairs, distinctHosts, distinctValues, largestShare } from '../isolation.js';
 import type { StoreRecord } from '../../state/state_records.js';
+import { hasLeaderRules, leaderRank } from './leader_rank.js';
 import { hasLabels, type PlacementRules, spreadCounted } from './placement_rules.js';
+import { weighInnerPairs, weighMissingSuccessors } from './refinements.js';
 
 /** How well a set of stores fits the rules for the voters of one shard. */
 export interface Fit {
@@ -8,7 +10,7 @@ export interface Fit {
   readonly sharedHosts: number;
   /** Voters on stores without the required labels. */
   readonly misplacedVoters: number;
-  /** True if a voter is on a store with the leader labels. */
+  /** True if a voter is on a store of the first leader rank. */
   readonly hasLeaderLocation: boolean;
   /** The number of distinct values of the spread label, capped at the number that the policy requires. */
   readonly spread: number;
@@ -16,17 +18,29 @@ export interface Fit {
    * The number of voters by which the fullest zone exceeds what the shard can lose without losing its quorum.
    */
   readonly zoneExcess: number;
+  /** See refinements.ts for these two. */
+  readonly innerPairs: number;
+  readonly missingSuccessors: number;
   /** Pairs of voters that run on one machine. */
   readonly machinePairs: number;
+}
+
+/** The criteria that no policy requires, in order of importance. Lower is better. */
+const minorCriteria = ['zoneExcess', 'innerPairs', 'missingSuccessors', 'machinePairs'] as const;
+
+export function isMinorCriterion(criterion: keyof Fit): boolean {
+  return minorCriteria.some((minor) => minor === criterion);
 }
 
 export function computeRuleFit(rules: PlacementRules, stores: readonly StoreRecord[]): Fit {
   return {
     sharedHosts: stores.length - distinctHosts(stores),
     misplacedVoters: rules.votersOn.length === 0 ? 0 : stores.filter((s) => !hasLabels(s, rules.votersOn)).length,
-    hasLeaderLocation: rules.leaderOn.length === 0 || stores.some((s) => hasLabels(s, rules.leaderOn)),
+    hasLeaderLocation: !hasLeaderRules(rules) || stores.some((s) => leaderRank(rules, s) === 0),
     spread: spreadCounted(rules, distinctValues(stores, rules.spread)),
     zoneExcess: computeZoneExcess(rules, stores),
+    innerPairs: weighInnerPairs(rules, stores),
+    missingSuccessors: weighMissingSuccessors(rules, stores),
     machinePairs: countMachinePairs(stores),
   };
 }
@@ -55,8 +69,8 @@ export function findImprovement(before: Fit, after: Fit): keyof Fit | null {
     return after.misplacedVoters < before.misplacedVoters ? 'misplacedVoters' : null;
   if (after.hasLeaderLocation !== before.hasLeaderLocation) return after.hasLeaderLocation ? 'hasLeaderLocation' : null;
   if (after.spread !== before.spread) return after.spread > before.spread ? 'spread' : null;
-  if (after.zoneExcess !== before.zoneExcess) return after.zoneExcess < before.zoneExcess ? 'zoneExcess' : null;
-  return after.machinePairs < before.machinePairs ? 'machinePairs' : null;
+  const changed = minorCriteria.find((criterion) => after[criterion] !== before[criterion]);
+  return changed !== undefined && after[changed] < before[changed] ? changed : null;
 }
 
 /** Returns the first criterion that a change makes worse, or null if there is none. */
@@ -65,6 +79,5 @@ export function findRegression(before: Fit, after: Fit): keyof Fit | null {
   if (after.misplacedVoters > before.misplacedVoters) return 'misplacedVoters';
   if (before.hasLeaderLocation && !after.hasLeaderLocation) return 'hasLeaderLocation';
   if (after.spread < before.spread) return 'spread';
-  if (after.zoneExcess > before.zoneExcess) return 'zoneExcess';
-  return after.machinePairs > before.machinePairs ? 'machinePairs' : null;
+  return minorCriteria.find((criterion) => after[criterion] > before[criterion]) ?? null;
 }

@@ -1,3 +1,4 @@
+import { hostLabelKey } from '../../../src/model/store_labels.js';
 import type { LabelRule, PlacementPolicy } from '../../../src/net/gen/skerry/v1/admin.js';
 import type { Label } from '../../../src/net/gen/skerry/v1/meta.js';
 
@@ -11,8 +12,29 @@ export function plainRules(voters: number): PlacementRules {
   return { voters, votersOn: [], spread: spreadDefault, spreadOver: 0, leaderOn: [], learners: [] };
 }
 
+export interface Labelled {
+  readonly labels: readonly Label[];
+}
+
+export function labelValue(store: Labelled, key: string): string | undefined {
+  return store.labels.find((label) => label.key === key)?.value;
+}
+
+/** The labels over which voters are spread, outermost first. Hosts always differ and are omitted. */
+export function spreadLevels({ spread, spreadWithin }: PlacementRules): string[] {
+  return [spread, ...(spreadWithin?.keys.filter((key) => key !== hostLabelKey) ?? [])];
+}
+
+/** Names a store's location down to a level, so that equally named zones of two regions are different. */
+export function locationPath(rules: PlacementRules, store: Labelled, depth = Infinity): string {
+  return spreadLevels(rules)
+    .slice(0, depth)
+    .map((key) => labelValue(store, key) ?? '')
+    .join('\u0000');
+}
+
 /** True when the store has all of the labels. */
-export function hasLabels(store: { readonly labels: readonly Label[] }, requested: readonly LabelRule[]): boolean {
+export function hasLabels(store: Labelled, requested: readonly LabelRule[]): boolean {
   return requested.every((w) => store.labels.some((l) => l.key === w.key && w.values.includes(l.value)));
 }
 

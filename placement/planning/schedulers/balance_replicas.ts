@@ -189,8 +189,11 @@ export function locationRejection(
       return 'labels';
     case 'hasLeaderLocation':
       return 'leaderPlace';
+    case 'missingSuccessors':
+      return 'successorPlace';
     case 'spread':
     case 'zoneExcess':
+    case 'innerPairs':
       return 'fewerZones';
     case 'machinePairs':
       return 'sharesMachine';

@@ -7,6 +7,7 @@ import type { OperatorPlan } from '../../operators/operator.js';
 import type { StoreRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
+import { leaderRank, neverRank } from '../rules/leader_rank.js';
 
 /**
  * Transfers leadership away from four kinds of stores:
@@ -27,6 +28,8 @@ export function evictLeaders({ view, operators, limits, loads }: PlanningContext
       if (shard === undefined || operators.onShard(shardId) !== undefined || isJointShard(shard)) continue;
       const successor = chooseSuccessor(view, shard, store.storeId, loads);
       if (successor === null) continue;
+      // Only a store that is about to stop gives way to one that should never lead.
+      if (store.state === 'up' && leaderRank(view.effectiveRules(shard), successor) === neverRank) continue;
       const steps = [{ kind: 'transferLeader', storeId: successor.storeId } as const];
       const plan: OperatorPlan = { shardId, kind: 'evict-leader', source: 'checker', steps, reason };
       if (limitReached(plan, loads, limits) !== null) return plans;

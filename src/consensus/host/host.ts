@@ -111,19 +111,29 @@ export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
   readonly hibernates: boolean;
   readonly confState: ConfState;
   /** Only on a leader. `recentActive` means that the member responded recently and its host is alive. */
-  readonly progress: readonly Pick<PeerStatus, 'replicaId' | 'match' | 'state' | 'recentActive' | 'learner'>[];
+  readonly progress: readonly MemberStatus[];
 }
 
-/** Returns the most up-to-date of the recently active voters, or null if there is no eligible one. */
+interface MemberStatus extends Pick<PeerStatus, 'replicaId' | 'match' | 'state' | 'recentActive' | 'learner'> {
+  /** See StateMachine.leaderRank(). */
+  readonly leaderRank?: number;
+}
+
+/** Returns the best-ranked and then most up-to-date of the recently active voters, or null if none fits. */
 export function chooseTransferTarget(
   status: GroupStatus,
   isUnhealthy: (replicaId: number) => boolean = () => false,
 ): number | null {
+  const voters = status.progress.filter(
+    ({ replicaId, learner, recentActive }) =>
+      !learner && recentActive && replicaId !== status.replicaId && !isUnhealthy(replicaId),
+  );
+  // A voter that is still catching up could not complete the transfer, so its rank does not count.
+  const bestRank = Math.min(...voters.filter(({ state }) => state === 'replicate').map((v) => v.leaderRank ?? 0));
+  const preferred = voters.filter(({ leaderRank = 0 }) => leaderRank === bestRank);
   let best: { readonly replicaId: number; readonly match: number } | null = null;
-  for (const member of status.progress) {
-    const { replicaId, match, learner, recentActive } = member;
-    if (learner || !recentActive || replicaId === status.replicaId || isUnhealthy(replicaId)) continue;
-    if (best === null || match > best.match) best = member;
+  for (const voter of preferred.length > 0 ? preferred : voters) {
+    if (best === null || voter.match > best.match) best = voter;
   }
   return best?.replicaId ?? null;
 }
@@ -187,6 +197,11 @@ export interface StateMachine<Result = unknown> {
   stamp?(): EntryStamp;
   /** Returns the host id of a replica, or 0 if it is unknown. */
   findHost(replicaId: number): number;
+  /**
+   * How much a replica should lead: 0 is best and the default, and Infinity means only if no other can. It
+   * guides elections and transfers (liveness/leader_preference.ts). Replicas need not agree on it.
+   */
+  leaderRank?(replicaId: number): number;
   /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */
   trim?(): void;
   /** The snapshot format version that installSnapshot() reads. The host rejects other versions. */

@@ -120,3 +120,8 @@ assert(hostLimits.entryBytes <= hostLimits.applyBatchBytes, 'a common entry fits
 
 /** How long after a read a follower keeps the values that it applies in the cache, in ticks. */
 export const followerCacheTicks = 100;
+
+/** The election timeouts that a replica leaves to each better rank of voters: enough for two campaigns. */
+export const electionsPerBetterRank = 2;
+/** The transfers that a replica attempts if it is elected but should never lead. Each can block writes. */
+export const handoverAttemptsMax = 3;

@@ -40,6 +40,11 @@ export interface ReplicaStart {
    * (INV-14).
    */
   readonly electionPriority?: number;
+  /**
+   * Consulted once the election timeout has passed. It extends the timeout by the ticks that it returns,
+   * up to electionPriorityMax election timeouts (INV-14).
+   */
+  readonly candidacy?: { delayTicks(): number };
 }
 
 /** Raft settings. Replicas with the same settings share one object. */

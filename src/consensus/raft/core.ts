@@ -65,6 +65,7 @@ export class Core {
   /** The votes that a candidate or pre-candidate has received. Null in other roles. */
   votes: Map<number, boolean> | null = null;
   electionPriority: number;
+  readonly candidacy: ReplicaStart['candidacy'];
   /** When this replica last heard from a leader of any term, in lease time. Leader leases depend on it. */
   leaderContactAt: number;
 
@@ -90,6 +91,7 @@ export class Core {
     // never heard from a leader.
     if (config.leaseClock !== undefined) this.leaderContactAt = start.promisedAtMs ?? config.leaseClock.stampMs;
     this.electionPriority = start.electionPriority ?? 0;
+    this.candidacy = start.candidacy;
     this.drawElectionTimeout();
   }
 

@@ -1,6 +1,7 @@
 import { markReached } from '../../base/coverage_marks.js';
 import type { Core, Leadership } from './core.js';
 import { maybeCampaign } from './election.js';
+import { electionPriorityMax } from './limits.js';
 import { none } from './message.js';
 import { failForwardedReads } from './reads/reads.js';
 import { broadcastHeartbeat } from './replication.js';
@@ -23,6 +24,8 @@ function tickOthers(core: Core): boolean {
   // A request or its response may be lost, so forwarded reads fail after an election timeout.
   const failed = core.forwardedReads !== null && failForwardedReads(core, core.ticks - core.config.electionTick);
   if (core.electionElapsed < core.electionTimeout || !core.isPromotable()) return failed;
+  const delayTicks = Math.min(core.candidacy?.delayTicks() ?? 0, electionPriorityMax * core.config.electionTick);
+  if (core.electionElapsed < core.electionTimeout + delayTicks) return failed;
   core.electionElapsed = 0;
   maybeCampaign(core, false);
   return true;

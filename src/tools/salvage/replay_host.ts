@@ -28,6 +28,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
   readonly time: TimeSource;
   readonly descriptorChanged = ignore;
   readonly leaderChanged = ignore;
+  readonly leaderRanks = { rank: () => 0 };
   readonly locksChanged = ignore;
   readonly historyChanged = ignore;
   readonly takeChecksum = ignore;

@@ -52,7 +52,7 @@ t.test('a keyspace is placed according to its policy, and a dry run creates noth
   t.equal(created.error, undefined);
   t.equal(created.keyspace?.replicaCount, 3);
   const kept = await cluster.call(AdminService.getKeyspacePolicy, { keyspace: 'ks' });
-  t.strictSame(kept.policy, policy);
+  t.strictSame(kept.policy, { ...policy, spreadWithin: undefined, leaderFallbacks: undefined, neverLead: undefined });
   const zoneOf = (storeId: number): string => must(stores[storeId - 1], 'a store').split(' ')[0] ?? '';
   for (const { shard, leaderStoreId } of cluster.world.shards.values()) {
     const zones = shard.replicas.map((r) => zoneOf(r.storeId)).sort();

@@ -74,6 +74,7 @@ function sessionOf(
     addresses: known,
     catalog: { update: unexpectedCall },
     registration: { recorded: unexpectedCall },
+    leaderRanks: { update: () => Promise.resolve() },
     limiters: { update: () => undefined },
     access: { update: () => Promise.resolve(false) },
     fatal,

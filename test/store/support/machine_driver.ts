@@ -74,6 +74,7 @@ export class TestShardHost implements ShardHost<ShardStateMachine> {
     this.onChecksum(request);
   }
 
+  readonly leaderRanks = { rank: () => 0 };
   readonly historyChanged = (): void => undefined;
   locksChanged(): void {
     // Nothing here depends on it.

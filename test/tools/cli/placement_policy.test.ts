@@ -29,6 +29,26 @@ learners:
   });
 });
 
+t.test('lists of leader preferences, stores that never lead and nested labels round-trip', async (t) => {
+  const written = {
+    voters: 5,
+    spread: { over: ['region', 'zone', 'host'], at_least: 3 },
+    leader: [{ zone: 'a' }, { zone: ['b', 'c'], disk: 'ssd' }],
+    never_lead: { zone: 'tie' },
+  };
+  const policy = parsePolicy(JSON.stringify(written));
+  t.strictSame([policy.spread, policy.spreadWithin], ['region', { keys: ['zone', 'host'] }]);
+  t.strictSame(policy.leaderOn, [{ key: 'zone', values: ['a'] }]);
+  t.equal(policy.leaderFallbacks?.selectors.length, 1);
+  t.strictSame(policy.neverLead, { selectors: [{ on: [{ key: 'zone', values: ['tie'] }] }] });
+  t.strictSame(policyView(policy), written);
+  t.strictSame(
+    parsePolicy('{ voters: 3, spread: { over: [zone] }, leader: [{ zone: a }], never_lead: [] }'),
+    parsePolicy('{ voters: 3, leader: { zone: a } }'),
+    'a list of one needs no new cluster version',
+  );
+});
+
 t.test('a problem names its line and its path', async (t) => {
   const problem = (text: string): string => {
     try {
@@ -40,6 +60,10 @@ t.test('a problem names its line and its path', async (t) => {
     return 'none';
   };
   t.match(problem('voters: 3\nleader:\n  zone: 7\n'), /^line 3: leader\.zone: /);
+  t.match(problem('voters: 3\nleader:\n  - zone: a\n  - zone: 7\n'), /^line 4: leader\.1\.zone: .*in quotes/);
+  t.match(problem('voters: 3\nleader: [a, b]\n'), /^line 2: leader\.0: .*such as \{ zone: a \}/);
+  t.match(problem('voters: 3\nnever_lead: zone=tie\n'), /^line 2: never_lead: .*such as \{ zone: a \}/);
+  t.match(problem('voters: 3\nspread: { over: [] }\n'), /^line 2: spread\.over: must name a label/);
   t.match(problem('voters: many\n'), /^line 1: voters: /);
   t.match(problem('voters: 3\nleaders: { zone: a }\n'), /^line 1: policy: .*leaders/);
   t.match(problem('voters: 3\nlearners:\n  - count: 0\n'), /^line 3: learners\.0\.count: /);

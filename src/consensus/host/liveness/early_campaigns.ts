@@ -10,6 +10,8 @@ interface PlannedCampaign {
   attemptsLeft: number;
   /** Ticks between attempts. The other replicas campaign in between. */
   readonly everyTicks: number;
+  /** True if the replica lets preferred voters go first. */
+  readonly yields: boolean;
 }
 
 /** A host failure, as this host detected it. */
@@ -52,6 +54,7 @@ const firstLeaderAttempts = 5;
  * then wait for an election timeout. The replicas of a group therefore campaign in order of rank, and the
  * ranks vary between groups. The first replica campaigns as soon as it is woken. Hosts wake their groups in
  * different orders, so the second waits until the first replicas of all groups have had time to campaign.
+ * Preferred voters rank first, and the others wait longer for them (leader_preference.ts).
  *
  * This class also schedules the first campaign of a new group.
  */
@@ -73,7 +76,13 @@ export class EarlyCampaigns {
   first(peer: AnyPeer): void {
     peer.campaign();
     const dueTick = this.#host.tick + rankTicks;
-    this.#planned.set(peer, { dueTick, lostHost: 0, attemptsLeft: firstLeaderAttempts, everyTicks: rankTicks });
+    this.#planned.set(peer, {
+      dueTick,
+      lostHost: 0,
+      attemptsLeft: firstLeaderAttempts,
+      everyTicks: rankTicks,
+      yields: false,
+    });
   }
 
   /** Called when a host fails or becomes suspect. */
@@ -101,6 +110,7 @@ export class EarlyCampaigns {
   /** Called when a group's leader was stopped although its host is still alive. */
   leaderStopped(peer: AnyPeer): void {
     peer.hibernation.wake(false);
+    peer.preference.noteUnable(peer.leaderId());
     this.#planTakeover(peer, 0, this.#createHostLoss(1));
   }
 
@@ -167,7 +177,7 @@ export class EarlyCampaigns {
     if (!host.diskStalled) peer.core.postponeElection(dueTick - host.tick);
     // Use a different interval per rank, so that two replicas that collided do not collide again.
     const everyTicks = (voters.length + rank) * rankTicks;
-    this.#planned.set(peer, { dueTick, lostHost, attemptsLeft: campaignAttempts, everyTicks });
+    this.#planned.set(peer, { dueTick, lostHost, attemptsLeft: campaignAttempts, everyTicks, yields: true });
   }
 
   /** Returns the voters that can take over: all except the old leader and replicas on failed hosts. */
@@ -197,6 +207,7 @@ export class EarlyCampaigns {
         continue;
       }
       if (plan.dueTick > tick || budget === 0) continue;
+      if (plan.yields && plan.dueTick + peer.preference.delayTicks() > tick) continue;
       budget--;
       peer.campaign();
       plan.attemptsLeft--;
@@ -217,9 +228,15 @@ export class EarlyCampaigns {
   }
 }
 
-/** Returns this replica's rank among `voters`, or -1. Ranks rotate by group to spread the new leaders. */
+/**
+ * Returns this replica's rank among `voters`, or -1. Among equally preferred voters, ranks rotate by group to
+ * spread the new leaders.
+ */
 function findRank(peer: AnyPeer, voters: readonly number[]): number {
-  const position = voters.indexOf(peer.replicaId);
+  const own = peer.preference.rankOf(peer.replicaId);
+  const equals = voters.filter((id) => peer.preference.rankOf(id) === own);
+  const position = equals.indexOf(peer.replicaId);
   if (position < 0) return -1;
-  return (position + (peer.groupId % voters.length)) % voters.length;
+  const preferred = voters.filter((id) => peer.preference.rankOf(id) < own).length;
+  return preferred + ((position + (peer.groupId % equals.length)) % equals.length);
 }

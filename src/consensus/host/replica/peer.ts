@@ -22,6 +22,7 @@ import type { Group, GroupSpec, GroupStatus, StagedForInstall, StateMachine } fr
 import type { Command } from '../../../net/wire/entry_codec.js';
 import { followerCacheTicks, learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
+import { LeaderPreference } from '../liveness/leader_preference.js';
 import type { ProposalDone } from './proposal_waiters.js';
 import { Proposals } from './proposals.js';
 import type { PeerParts } from './peer_parts.js';
@@ -49,6 +50,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   observedApplied = -1;
   observedAppliedMs = 0;
   readonly hibernation: Hibernation;
+  readonly preference: LeaderPreference;
   readonly storage: ReplicaStorage;
   usedTick: number;
   readonly #parts: PeerParts;
@@ -94,6 +96,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     this.appliedTerm = spec.applied.term;
     this.confState = spec.confState;
     this.storage = new ReplicaStorage(this, parts, log);
+    this.preference = new LeaderPreference(this, parts);
     const start = {
       id: spec.replicaId,
       applied: spec.applied.index,
@@ -102,6 +105,7 @@ export class Peer<Result> implements Group<Result>, Replica {
       // The placement service chose a new group's first leader, so the others wait one extra election
       // timeout.
       electionPriority: spec.bootstrap !== undefined && spec.campaign !== true ? 1 : 0,
+      candidacy: this.preference,
     };
     this.core = new RawNode(parts.settings, start, this.storage);
     this.#lastTerm = this.core.term;
@@ -237,6 +241,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     const progress = Array.from(status.progress.values(), (member) => ({
       ...member,
       recentActive: member.recentActive && !hibernation.isDisconnected(member.replicaId),
+      leaderRank: this.preference.rankOf(member.replicaId),
     }));
     return { ...status, groupId, replicaId, hibernates: hibernation.isHibernating, applied, confState, progress };
   }
@@ -247,6 +252,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   deliver(fromHost: number, message: Message): void {
     if (this.stopped) return;
     this.#stayAwake(message.from !== this.core.leaderId);
+    this.preference.onMessage(message);
     this.#step(fromHost, message);
   }
 
@@ -310,6 +316,7 @@ export class Peer<Result> implements Group<Result>, Replica {
 
   tick(): void {
     if (this.core.tick() && !this.dirty) this.#sendOrMarkDirty();
+    if (this.core.role === 'leader') this.preference.tickLeader();
     if (this.core.role === 'leader') this.hibernation.tickLeader();
     const { transferee } = this.core;
     if (transferee !== 0 && !this.#canTakeOver(transferee)) this.unreachable(transferee);
@@ -501,6 +508,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     this.#lastLeaderId = leaderId;
     this.#lastTerm = term;
     if (leaderId !== 0) this.core.dropElectionPriority();
+    if (leaderId !== 0) this.preference.onLeader();
     if (led && !(leads && sameLeadership)) this.#proposals?.leadershipLost();
     if (!sameLeadership) this.#reads?.leadershipLost();
     if (report) this.stateMachine.leaderChanged(leaderId, term, leads);

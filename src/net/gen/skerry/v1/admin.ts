@@ -538,7 +538,29 @@ export interface PlacementPolicy {
   spreadOver: number;
   /** The labels of the preferred leader's store. If empty, any voter may lead. */
   leaderOn: LabelRule[];
+  /** The remaining fields need cluster version 6. */
   learners: LearnerRule[];
+  /** Labels nested in `spread`, outermost first. Voters that share a value of one are spread over the next. */
+  spreadWithin?: LabelKeys | undefined;
+  /** Where the leader should be if no store with leader_on can lead, in order of preference. */
+  leaderFallbacks?: StoreSelectors | undefined;
+  /** Stores that match any of these lead only while no other voter can. */
+  neverLead?: StoreSelectors | undefined;
+}
+
+/** LabelKeys lists names of labels. */
+export interface LabelKeys {
+  keys: string[];
+}
+
+/** StoreSelectors lists sets of stores. */
+export interface StoreSelectors {
+  selectors: StoreSelector[];
+}
+
+/** StoreSelector matches the stores that have all of its labels. */
+export interface StoreSelector {
+  on: LabelRule[];
 }
 
 /** SetKeyspacePolicyRequest sets a policy. With `plan` it is a dry run that only reports the changes. */
@@ -5233,7 +5255,17 @@ export const LearnerRule: MessageFns<LearnerRule> = {
 };
 
 function createBasePlacementPolicy(): PlacementPolicy {
-  return { voters: 0, votersOn: [], spread: '', spreadOver: 0, leaderOn: [], learners: [] };
+  return {
+    voters: 0,
+    votersOn: [],
+    spread: '',
+    spreadOver: 0,
+    leaderOn: [],
+    learners: [],
+    spreadWithin: undefined,
+    leaderFallbacks: undefined,
+    neverLead: undefined,
+  };
 }
 
 export const PlacementPolicy: MessageFns<PlacementPolicy> = {
@@ -5255,6 +5287,15 @@ export const PlacementPolicy: MessageFns<PlacementPolicy> = {
     }
     for (const v of message.learners) {
       LearnerRule.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.spreadWithin !== undefined) {
+      LabelKeys.encode(message.spreadWithin, writer.uint32(58).fork()).join();
+    }
+    if (message.leaderFallbacks !== undefined) {
+      StoreSelectors.encode(message.leaderFallbacks, writer.uint32(66).fork()).join();
+    }
+    if (message.neverLead !== undefined) {
+      StoreSelectors.encode(message.neverLead, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -5320,6 +5361,30 @@ export const PlacementPolicy: MessageFns<PlacementPolicy> = {
             message.learners.push(LearnerRule.decode(reader, reader.uint32()));
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.spreadWithin = LabelKeys.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.leaderFallbacks = StoreSelectors.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.neverLead = StoreSelectors.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5343,6 +5408,183 @@ export const PlacementPolicy: MessageFns<PlacementPolicy> = {
     message.spreadOver = object.spreadOver ?? 0;
     message.leaderOn = object.leaderOn?.map((e) => LabelRule.fromPartial(e)) || [];
     message.learners = object.learners?.map((e) => LearnerRule.fromPartial(e)) || [];
+    message.spreadWithin =
+      object.spreadWithin !== undefined && object.spreadWithin !== null
+        ? LabelKeys.fromPartial(object.spreadWithin)
+        : undefined;
+    message.leaderFallbacks =
+      object.leaderFallbacks !== undefined && object.leaderFallbacks !== null
+        ? StoreSelectors.fromPartial(object.leaderFallbacks)
+        : undefined;
+    message.neverLead =
+      object.neverLead !== undefined && object.neverLead !== null
+        ? StoreSelectors.fromPartial(object.neverLead)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseLabelKeys(): LabelKeys {
+  return { keys: [] };
+}
+
+export const LabelKeys: MessageFns<LabelKeys> = {
+  encode(message: LabelKeys, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keys) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LabelKeys {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLabelKeys();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keys.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LabelKeys>): LabelKeys {
+    return LabelKeys.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LabelKeys>): LabelKeys {
+    const message = createBaseLabelKeys();
+    message.keys = object.keys?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseStoreSelectors(): StoreSelectors {
+  return { selectors: [] };
+}
+
+export const StoreSelectors: MessageFns<StoreSelectors> = {
+  encode(message: StoreSelectors, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.selectors) {
+      StoreSelector.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoreSelectors {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoreSelectors();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.selectors.push(StoreSelector.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StoreSelectors>): StoreSelectors {
+    return StoreSelectors.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StoreSelectors>): StoreSelectors {
+    const message = createBaseStoreSelectors();
+    message.selectors = object.selectors?.map((e) => StoreSelector.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStoreSelector(): StoreSelector {
+  return { on: [] };
+}
+
+export const StoreSelector: MessageFns<StoreSelector> = {
+  encode(message: StoreSelector, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.on) {
+      LabelRule.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoreSelector {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoreSelector();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.on.push(LabelRule.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StoreSelector>): StoreSelector {
+    return StoreSelector.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StoreSelector>): StoreSelector {
+    const message = createBaseStoreSelector();
+    message.on = object.on?.map((e) => LabelRule.fromPartial(e)) || [];
     return message;
   },
 };

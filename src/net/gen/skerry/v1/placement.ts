@@ -460,6 +460,27 @@ export interface StoreSessionResponse {
    * each change.
    */
   snapshotBytesPerSecond?: number | undefined;
+  /** From cluster version 6: sent in the first frame and after each change. */
+  leaderRankings?: LeaderRankings | undefined;
+}
+
+/** LeaderRankings covers all keyspaces whose policy has leader rules. It replaces the previous list. */
+export interface LeaderRankings {
+  rankings: LeaderRanking[];
+}
+
+/** LeaderRanking is the order in which stores should lead the shards of some keyspaces. */
+export interface LeaderRanking {
+  keyspaceIds: number[];
+  /** The stores of each preference, best first. Stores that are not listed come next. */
+  preferred: RankedStores[];
+  /** These lead only while no other voter can. */
+  neverStoreIds: number[];
+}
+
+/** RankedStores have the same rank. */
+export interface RankedStores {
+  storeIds: number[];
 }
 
 /** Allowances lists all keyspaces with limits. It replaces the previous list. */
@@ -4422,6 +4443,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     allowances: undefined,
     auditedThrough: undefined,
     snapshotBytesPerSecond: undefined,
+    leaderRankings: undefined,
   };
 }
 
@@ -4459,6 +4481,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.snapshotBytesPerSecond !== undefined) {
       writer.uint32(88).uint64(message.snapshotBytesPerSecond);
+    }
+    if (message.leaderRankings !== undefined) {
+      LeaderRankings.encode(message.leaderRankings, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -4564,6 +4589,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.snapshotBytesPerSecond = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.leaderRankings = LeaderRankings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4603,6 +4636,241 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
         : undefined;
     message.auditedThrough = object.auditedThrough ?? undefined;
     message.snapshotBytesPerSecond = object.snapshotBytesPerSecond ?? undefined;
+    message.leaderRankings =
+      object.leaderRankings !== undefined && object.leaderRankings !== null
+        ? LeaderRankings.fromPartial(object.leaderRankings)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseLeaderRankings(): LeaderRankings {
+  return { rankings: [] };
+}
+
+export const LeaderRankings: MessageFns<LeaderRankings> = {
+  encode(message: LeaderRankings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.rankings) {
+      LeaderRanking.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaderRankings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaderRankings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rankings.push(LeaderRanking.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LeaderRankings>): LeaderRankings {
+    return LeaderRankings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LeaderRankings>): LeaderRankings {
+    const message = createBaseLeaderRankings();
+    message.rankings = object.rankings?.map((e) => LeaderRanking.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseLeaderRanking(): LeaderRanking {
+  return { keyspaceIds: [], preferred: [], neverStoreIds: [] };
+}
+
+export const LeaderRanking: MessageFns<LeaderRanking> = {
+  encode(message: LeaderRanking, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.keyspaceIds) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    for (const v of message.preferred) {
+      RankedStores.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.neverStoreIds.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.neverStoreIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaderRanking {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaderRanking();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.keyspaceIds.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.keyspaceIds.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.preferred.push(RankedStores.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.neverStoreIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.neverStoreIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LeaderRanking>): LeaderRanking {
+    return LeaderRanking.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LeaderRanking>): LeaderRanking {
+    const message = createBaseLeaderRanking();
+    message.keyspaceIds = object.keyspaceIds?.map((e) => e) || [];
+    message.preferred = object.preferred?.map((e) => RankedStores.fromPartial(e)) || [];
+    message.neverStoreIds = object.neverStoreIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRankedStores(): RankedStores {
+  return { storeIds: [] };
+}
+
+export const RankedStores: MessageFns<RankedStores> = {
+  encode(message: RankedStores, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.storeIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RankedStores {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRankedStores();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.storeIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storeIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RankedStores>): RankedStores {
+    return RankedStores.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RankedStores>): RankedStores {
+    const message = createBaseRankedStores();
+    message.storeIds = object.storeIds?.map((e) => e) || [];
     return message;
   },
 };
