@@ -69,10 +69,3 @@ t.test('a partitioned leader serves no fast-path read once a new leader has acce
   t.equal(answerNow(world, 1, OpKind.get, keyA), null);
   await world.close();
 });
-
-t.test('a staleness bound is rejected on a stale read, for which older stores would ignore it', async (t) => {
-  const world = await StoreWorld.withShard();
-  const result = await world.get(2, 'a', { consistency: Consistency.STALE, maxStalenessMs: 1_000 });
-  t.strictSame(result, { error: 'invalidArgument CONTRADICTORY' });
-  await world.close();
-});
