@@ -237,7 +237,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const conflict = locks.findReadConflict(key);',
     replace: 'const conflict = null;',
     about: 'a read returns a value that a committed transaction has replaced (INV-49)',
-    foundBy: { seed: 7, focus: 'transactions', steps: 120 },
+    foundBy: { seed: 1, focus: 'staleness', steps: 120 },
   },
   {
     name: 'expire-by-the-leaders-own-clock',
@@ -318,7 +318,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
     about: 'a holder that was partitioned or paused continues as if it held its lock',
-    foundBy: { seed: 2, focus: 'locks', steps: 120 },
+    foundBy: { seed: 10, focus: 'locks', steps: 120 },
   },
   {
     name: 'lock-that-waits-for-its-timer',
@@ -327,7 +327,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
     about: 'a holder continues after a stall until a timer reports that its lock is lost',
-    foundBy: { seed: 2, focus: 'locks', steps: 120 },
+    foundBy: { seed: 10, focus: 'locks', steps: 120 },
   },
   {
     name: 'holding-nothing',
@@ -336,7 +336,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 5, focus: 'locks', steps: 400 },
+    foundBy: { seed: 1, focus: 'locks', steps: 400 },
   },
   {
     name: 'wait-for-a-store-that-is-down',
