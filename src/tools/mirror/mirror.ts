@@ -23,7 +23,16 @@ import {
   MirrorRefusal,
 } from './pair_checks.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
-import { adopt, findEntries, inspect, openStandby, saveReport, type StandbyOptions, toReport } from './standby.js';
+import {
+  adopt,
+  findEntries,
+  findStandby,
+  inspect,
+  openStandby,
+  saveReport,
+  type StandbyOptions,
+  toReport,
+} from './standby.js';
 
 /**
  * `skerry mirror` keeps a standby keyspace in step with a source keyspace, usually in another cluster. It is
@@ -66,12 +75,21 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
  * @throws SkerryError, which is a MirrorRefusal if the keyspaces do not fit
  */
 export async function runMirror(options: MirrorOptions): Promise<void> {
+  await refusePromoted(options);
   const source = await MirrorSource.open(options);
   try {
     await new Mirror(options, source, await openStandby(options, source, options.replicas)).run();
   } finally {
     source.close();
   }
+}
+
+/** This needs no source, because after a disaster a supervisor would otherwise restart the mirror forever. */
+async function refusePromoted({ cluster, name }: MirrorOptions): Promise<void> {
+  const client = await findStandby({ cluster, name });
+  const state = await (client === null ? null : inspect(client).finally(() => client.close()));
+  const finalRole = findFinalRole(state?.record, name);
+  if (finalRole?.reason === 'PROMOTED') throw finalRole;
 }
 
 class Mirror {
@@ -85,6 +103,8 @@ class Mirror {
   #record: MirrorRecord | null = null;
   /** Keeps the changes that are made during a copy, however long it takes. */
   #hold: LogHold | null = null;
+  /** True while another mirror or a promotion holds the claim, and is the one that reports. */
+  #isWaiting = false;
   #failures = 0;
   #lastMessage = '';
   #lastReportMessage = '';
@@ -133,7 +153,7 @@ class Mirror {
         throw new SkerryError('KEYSPACE_NOT_FOUND', `the standby keyspace ${name} was dropped and created again`);
       }
       let state = await this.#examine(client);
-      while (state.claimAgeMs < takeoverMs && compareClaims(state.claim, this.#lastClaim) !== 0) {
+      while (this.#isWaiting) {
         this.#log(`another mirror or a promotion has claimed keyspace ${name}; this mirror takes over if it stops`);
         if (!(await pause(cluster.runtime, heartbeatMs, signal))) return;
         state = await this.#examine(client);
@@ -149,6 +169,7 @@ class Mirror {
     const { name, signal } = this.#options;
     // The standby comes first, so that a promotion is noticed while the source is down.
     const state = await inspect(client, signal);
+    this.#isWaiting = state.claimAgeMs < takeoverMs && compareClaims(state.claim, this.#lastClaim) !== 0;
     const finalRole = findFinalRole(state.record, name);
     if (finalRole?.reason === 'PROMOTED') throw finalRole;
     await this.#source.refresh(signal);
@@ -253,7 +274,7 @@ class Mirror {
   }
 
   async #report(problem: string | null, record = this.#record): Promise<void> {
-    if (record === null) return;
+    if (record === null || this.#isWaiting) return;
     const log = (text: string): void => {
       if (text !== this.#lastReportMessage) this.#options.log((this.#lastReportMessage = text));
     };

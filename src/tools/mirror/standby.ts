@@ -25,17 +25,24 @@ export function inspect(client: KeyspaceClient, signal?: AbortSignal): Promise<M
   return client.mirror.inspect({ timeoutMs: requestTimeoutMs, signal });
 }
 
+/** Connects to the standby, or returns null if it does not exist. */
+export async function findStandby({ cluster, name }: Omit<StandbyOptions, 'log'>): Promise<KeyspaceClient | null> {
+  try {
+    return await cluster.connect(name);
+  } catch (error) {
+    if (isDropped(error)) return null;
+    throw error;
+  }
+}
+
 /** Connects to the standby. A missing one is created with the source's shards, so that it scales alike. */
 export async function openStandby(
   { cluster, name, log }: StandbyOptions,
   source: MirrorSource,
   replicas?: number,
 ): Promise<KeyspaceClient> {
-  try {
-    return await cluster.connect(name);
-  } catch (error) {
-    if (!isDropped(error)) throw error;
-  }
+  const existing = await findStandby({ cluster, name });
+  if (existing !== null) return existing;
   checkHistory(source);
   const shards = source.client.shards();
   const step = Math.ceil(shards.length / initialShardsMax);

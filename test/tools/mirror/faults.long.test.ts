@@ -2,9 +2,10 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import { requestTimeoutMs } from '../../../src/tools/mirror/limits.js';
-import { switchOver } from '../../../src/tools/mirror/promote.js';
+import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
 import { retryUntilDone } from '../../cluster/support.js';
 import { assertRejects } from '../../support/assertions.js';
+import { clusterFor } from '../backup/support/backup_rig.js';
 import { logged, Pair, sets, startSites, withReason } from './support/mirror_rig.js';
 
 t.setTimeout(300_000);
@@ -95,4 +96,23 @@ t.test('failing back before the reverse mirror has ever run keeps the writes of 
   await pair.with(pair.standby, (client) => client.set('a', 'meantime'));
   await switchOver(pair.reversed.options());
   t.strictSame(await pair.entries(pair.source), ['a=meantime 0 0']);
+});
+
+t.test('a standby that went through an unsafe recovery is not trusted', async (t) => {
+  const sites = [await clusterFor(t), await clusterFor(t, { stores: 3 })] as const;
+  const { cluster, saved } = sites[1];
+  const pair = await Pair.create(t, sites, {});
+  await pair.with(pair.source, (client) => client.set('a', 'v'));
+  const mirror = pair.start({ replicas: 3 });
+  await pair.caughtUp();
+  await mirror.stop();
+  const dead = cluster.stores.slice(1);
+  for (const store of dead) await store.kill();
+  await pair.advance(120_000);
+  const deadIds = dead.map(({ id }) => id);
+  const plan = await saved.admin.planRecovery(deadIds);
+  await saved.admin.applyRecovery(deadIds, plan.planId, plan.confirmation, true);
+  await assertRejects(t, pair.start().ended, withReason('STANDBY_DAMAGED'));
+  await assertRejects(t, switchOver(pair.options()), withReason('STANDBY_DAMAGED'));
+  t.equal((await forcePromotion(pair.options())).isDamaged, true, 'a forced promotion says so');
 });

@@ -186,8 +186,8 @@ t.test(
     t.ok((await promoted.raw.set('y', 'new')) > lostRevision);
     await promoted.raw.write({ mutations: ['b', 'k'].map((key) => ({ type: 'set', key, value: 'v' })) });
 
+    await assertRejects(t, pair.start().ended, withReason('PROMOTED'), 'also while the source is down');
     await lost.cluster.stores[0]?.start();
-    await assertRejects(t, pair.start().ended, withReason('PROMOTED'));
     assertMatch(t, await switchOver(pair.options()), { isLossless: false }, 'a later switchover changes nothing');
     const back = pair.reversed;
     await assertRejects(t, back.start().ended, withReason('NOT_EMPTY'), 'the old source has diverged');
