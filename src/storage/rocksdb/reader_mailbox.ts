@@ -16,7 +16,7 @@ const headerBytes = 16;
 
 /**
  * Shared memory through which a reader thread receives gets and answers them. Most gets have one small key,
- * and a pair of messages would cost more CPU than the read. Other jobs, errors and whatever does not fit still
+ * and a pair of messages would cost more CPU than the read. Other jobs, errors and whatever does not fit
  * travel as messages.
  *
  * A reader has one job at a time, so `state` says which thread may use the memory.
