@@ -43,8 +43,15 @@ function storeRecord(mirror: ShardMirror, record: MirrorRecord | undefined, time
   return isNewer ? { ...mirror, record, recordedAtMs: timeMs } : mirror;
 }
 
-/** A merged shard keeps the higher claim and the newer record, so neither goes back for any key. */
+/** A merged shard is damaged if either part was, or if a part was recreated and so has no record. */
 export function mergeMirrors(target: ShardMirror | null, source: ShardMirror | null): ShardMirror | null {
+  const merged = keepNewer(target, source);
+  const isDamaged = [target, source].some((part) => part?.record?.isDamaged ?? true);
+  return isDamaged && (merged?.record?.cursor ?? 0) > 0 ? markDamaged(merged) : merged;
+}
+
+/** Keeps the higher claim and the newer record, so that neither goes back for any key. */
+function keepNewer(target: ShardMirror | null, source: ShardMirror | null): ShardMirror | null {
   if (target === null || source === null) return target ?? source;
   const { claim, claimedAtMs } = compareClaims(source.claim, target.claim) > 0 ? source : target;
   const { record, recordedAtMs } = compareRecords(source.record, target.record) > 0 ? source : target;

@@ -6,7 +6,7 @@ import { type MirrorClaim, MirrorRecord, MirrorRole } from '../../../src/net/gen
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import { encodeGenerated } from '../../../src/net/wire/generated_messages.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { markDamaged } from '../../../store/mirror/shard_mirror.js';
+import { markDamaged, mergeMirrors } from '../../../store/mirror/shard_mirror.js';
 import { assertMatch } from '../../support/assertions.js';
 import { MachineDriver, set, write } from '../support/machine_driver.js';
 
@@ -102,6 +102,18 @@ t.test('unsafe recovery marks a standby, and fences its mirror', async (t) => {
   const writes = [first.sessionId, 0].map((sessionId) => write([set('a', '1')], { sessionId, sequence: 1, mirror }));
   assertMatch(t, await driver.entry(...writes), [{ reason: 'fenced' }, { reason: 'fenced' }]);
   t.equal(state.mirror?.record?.isDamaged, true);
+});
+
+t.test('a merge with a damaged or recreated shard is damaged too', async (t) => {
+  const [stale, ahead] = [await startStandby(), await startStandby()];
+  await ahead.entry(command(second, recordOf(second, 5)));
+  const healthy = ahead.machine.state.mirror;
+  for (const other of [markDamaged(stale.machine.state.mirror), null]) {
+    for (const merged of [mergeMirrors(healthy, other), mergeMirrors(other, healthy)]) {
+      assertMatch(t, merged, { claim: { epoch: 3 }, record: { cursor: 500, isDamaged: true } });
+    }
+  }
+  t.equal(mergeMirrors(healthy, stale.machine.state.mirror)?.record?.isDamaged, false);
 });
 
 t.test("before its cluster version, a mirror's mark is ignored as earlier releases do", async (t) => {
