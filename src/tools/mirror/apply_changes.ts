@@ -106,7 +106,10 @@ class ChangeApplier {
     const keys = this.#isReadable ? await client.mirror.listKeys(span, rangeKeysMax, options) : null;
     if (keys === null) {
       await this.#flush(revision - 1);
+      // The closed revisions order the deletions of all shards between the adjacent commits.
+      await this.#claim.closeRevision();
       await client.mirror.deleteSpan(span, options);
+      await this.#claim.closeRevision();
       return;
     }
     for (const key of keys) mutations.add({ kind: 'delete', key });

@@ -31,6 +31,8 @@ export class KeyspaceClaim {
   /** When the record's estimate of the source's time was made, on the monotonic clock. */
   #estimatedAtMs: number;
   #sequence = 0;
+  /** Each commit gets a higher revision than this, so that snapshots see the commits in their order. */
+  #lastRevision: number;
   readonly #ended = new AbortController();
   readonly #timer: TimerHandle;
   #isRenewing = false;
@@ -39,6 +41,7 @@ export class KeyspaceClaim {
     this.client = client;
     this.id = id;
     this.found = found;
+    this.#lastRevision = found.revision;
     this.#record = found.record ?? MirrorRecord.create();
     this.#estimatedAtMs = client.runtime.nowMs() - found.recordAgeMs;
     this.#timer = client.runtime.every(heartbeatMs, () => this.#renew());
@@ -74,15 +77,16 @@ export class KeyspaceClaim {
   /** Applies the mutations and stores a changed record in one transaction. */
   async commit(mutations: readonly Mutation[], change: Partial<MirrorRecord>): Promise<void> {
     const record = this.#next(change);
-    await this.client.mirror.write({ mutations, after: record.cursor, record }, this.options);
+    const after = Math.max(record.cursor, this.#lastRevision);
+    this.#lastRevision = Math.max(after, await this.client.mirror.write({ mutations, after, record }, this.options));
     this.#record = record;
   }
 
   /** Applies mutations of distinct keys without atomicity. Their revisions will be above `after`. */
   async writeUnordered(mutations: Iterable<Mutation>, after: number): Promise<void> {
-    await forEachBounded(this.#divide(mutations), copyWritesMax, (batch) =>
-      this.client.mirror.write({ mutations: batch, after }, this.options),
-    );
+    await forEachBounded(this.#divide(mutations), copyWritesMax, async (batch) => {
+      await this.client.mirror.write({ mutations: batch, after }, this.options);
+    });
   }
 
   /** Closes a revision that is above every write so far, and at least `atLeast`. */

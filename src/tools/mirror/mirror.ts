@@ -139,8 +139,9 @@ class Mirror {
     // A promotion removes the report, but one that was in flight may have come back.
     if (hasReason(error, 'PROMOTED')) await saveReport(this.#options, null);
     else await this.#report(error.message);
-    if (error instanceof MirrorRefusal || fatalCodes.has(error.code) || hasReason(error, 'VERSION_TOO_LOW'))
-      throw error;
+    // A revision that is a few seconds ahead of the source's clock can be closed a moment later.
+    const isFatal = fatalCodes.has(error.code) && !hasReason(error, 'REVISION_TOO_LATE');
+    if (error instanceof MirrorRefusal || isFatal || hasReason(error, 'VERSION_TOO_LOW')) throw error;
     this.#log(`the mirror was interrupted and will continue: ${error.message}`);
   }
 

@@ -20,6 +20,8 @@ type RefusalReason =
   | 'FROZEN'
   | 'NOT_A_STANDBY'
   | 'COPY_INCOMPLETE'
+  | 'HANDED_OVER'
+  | 'SWITCHOVER_CANCELLED'
   | 'SOURCE_READ_ONLY';
 
 /** A failure that only an administrator can resolve. */

@@ -25,7 +25,8 @@ import { inspect, saveReport, type StandbyOptions, toReport } from './standby.js
  *
  * 1. Take the standby's claim, which stops its mirror at a transaction boundary.
  * 2. Catch up, freeze the source, and close its last revision.
- * 3. Apply the remaining changes.
+ * 3. Apply the remaining changes, and mark the source as handed over. A cancellation loses the race for that
+ *    mark, or makes this step fail.
  * 4. Raise the standby's revisions above the source's, and publish the role `promoted`.
  * 5. Make the source a standby of the promoted keyspace, with a cursor, so that failing back needs no copy.
  *
@@ -51,7 +52,7 @@ export async function switchOver(options: SwitchoverOptions): Promise<MirrorReco
         if (claim.record.role === MirrorRole.PROMOTED) await claim.publish({});
         else await handOver(claim, source, standby, options);
         await saveReport(options, null);
-        await reverse(source, standby, claim.record, options);
+        await reverse(source, standby, claim, options);
       },
     );
   } finally {
@@ -61,12 +62,17 @@ export async function switchOver(options: SwitchoverOptions): Promise<MirrorReco
 
 /**
  * Promotes a standby as it is, without contacting its source. A frozen source becomes an ordinary keyspace
- * again. Returns the record. @throws SkerryError
+ * again. If it was handed over, that needs `isStandbyLost`. Returns the record. @throws SkerryError
  */
-export function forcePromotion(options: StandbyOptions): Promise<MirrorRecord> {
+export function forcePromotion(options: StandbyOptions, isStandbyLost = false): Promise<MirrorRecord> {
   return withClaim(
     options,
     (_client, { record, isUniform }) => {
+      if (record?.isHandedOver === true && !isStandbyLost) {
+        const problem = `${describePeer(record.peer)} may already accept writes in place of keyspace ${options.name}`;
+        const remedy = `repeat \`skerry mirror promote\` there or, if it is lost, add --confirm ${options.name}`;
+        throw new MirrorRefusal('HANDED_OVER', `${problem}: ${remedy}`);
+      }
       const isUnfinished = record?.role === MirrorRole.FROZEN || record?.role === MirrorRole.ADOPTING;
       // An interrupted cancellation leaves frozen shards in a keyspace that is ordinary already.
       if (!isUnfinished && (isUniform || !isWritable(record))) checkPromotable(record, options.name);
@@ -171,9 +177,20 @@ async function handOver(
     await atSource(sourceClaim.publish({ ...MirrorRecord.create(), role: MirrorRole.FROZEN, peer: standby }));
     const lastRevision = await source.cut(claim.signal);
     await applyChanges(claim, source, lastRevision);
+    await markHandedOver(sourceClaim);
     await openForWrites(claim, lastRevision, { isLossless: true });
   } finally {
     sourceClaim.end();
+  }
+}
+
+async function markHandedOver(sourceClaim: KeyspaceClaim): Promise<void> {
+  try {
+    await atSource(sourceClaim.publish({ isHandedOver: true }));
+  } catch (error) {
+    if (!hasReason(error, fencedReason) && !hasReason(sourceClaim.signal.reason, fencedReason)) throw error;
+    const problem = 'another command has taken over the source, so the standby was not promoted';
+    throw new MirrorRefusal('SWITCHOVER_CANCELLED', `${problem}: see \`skerry mirror status\` at the source`);
   }
 }
 
@@ -192,20 +209,24 @@ async function openForWrites(claim: KeyspaceClaim, atLeast: number, change: Part
 async function reverse(
   source: MirrorSource,
   standby: MirrorPeer,
-  { isLossless, promotedAt, completeAtMs, retainMs }: MirrorRecord,
+  promoted: KeyspaceClaim,
   { sourceMeta, sourceName, log }: SwitchoverOptions,
 ): Promise<void> {
+  const { isLossless, promotedAt, completeAtMs, retainMs } = promoted.record;
   const isUnfinished = ({ record, isUniform }: MirrorState): boolean =>
     isSameKeyspace(record?.peer, standby) && (record?.role === MirrorRole.FROZEN || (isStandby(record) && !isUniform));
   if (!isLossless || !isUnfinished(await source.refresh())) return;
   const claim = await atSource(KeyspaceClaim.take(source.client, source.state));
   try {
     if (!isUnfinished(claim.found)) return;
+    // A repeated command may get here long after the promotion.
+    const { revision, timeMs } = await inspect(promoted.client);
     const position = {
       cursor: promotedAt,
       completeAtMs,
-      sourceRevision: promotedAt,
-      sourceTimeMs: Math.ceil(promotedAt / 1000),
+      sourceRevision: Math.max(promotedAt, revision),
+      sourceTimeMs: Math.max(Math.ceil(promotedAt / 1000), timeMs),
+      isHandedOver: false,
     };
     const isFrozen = claim.record.role === MirrorRole.FROZEN;
     await atSource(claim.publish(isFrozen ? { ...position, role: MirrorRole.STANDBY, retainMs } : {}));

@@ -22,7 +22,11 @@ t.test("every state of the standby is one of the source's, with large transactio
   const counts = new Set<number>();
   const countAfterWrites: Tamper = (client) => {
     const write = client.mirror.write.bind(client.mirror);
-    client.mirror.write = async (...args) => void (await write(...args), counts.add(await client.count()));
+    client.mirror.write = async (...args) => {
+      const revision = await write(...args);
+      counts.add(await client.count());
+      return revision;
+    };
   };
   const mirror = pair.start({}, countAfterWrites);
   await pair.caughtUp();

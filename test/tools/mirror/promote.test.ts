@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { hasReason, wholeKeyspace } from '../../../src/client/core/history/history_calls.js';
 import type { Kv } from '../../../src/client/index.js';
 import { mirrorReportPrefix } from '../../../src/model/mirror_report.js';
-import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { type MirrorRecord, MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
 import { KeyspaceClaim } from '../../../src/tools/mirror/claim.js';
 import { takeoverMs } from '../../../src/tools/mirror/limits.js';
 import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
@@ -16,6 +16,8 @@ t.setTimeout(120_000);
 const sites = await startSites(t);
 const [source, standby] = sites;
 const readOnly = withReason('KEYSPACE_READ_ONLY');
+
+const crash = (): Promise<never> => Promise.reject(new Error('killed'));
 
 /** Returns how many of the three shards accept a write. The write changes nothing. */
 async function writableShards({ raw }: Kv): Promise<number> {
@@ -112,6 +114,64 @@ t.test('an interrupted switchover can be cancelled at the source', async (t) => 
   await pair.advance(takeoverMs);
   await pair.sync();
   t.strictSame(await pair.entries(standby), ['a=v 0 0']);
+});
+
+/** Runs `action` once, just before the caller publishes a record that `matches`. */
+function beforePublishing(matches: (record: MirrorRecord) => boolean, action: () => Promise<unknown>): Tamper {
+  let isDone = false;
+  return ({ mirror }) => {
+    const command = mirror.command.bind(mirror);
+    mirror.command = async (change, options, span) => {
+      if (!isDone && change.record !== undefined && matches(change.record)) {
+        isDone = true;
+        await action();
+      }
+      return command(change, options, span);
+    };
+  };
+}
+
+t.test('a switchover that is cancelled while it stalls does not promote the standby', async (t) => {
+  const pair = await Pair.create(t, sites);
+  await pair.sync();
+  const [old, other] = [await pair.connect(source), await pair.connect(standby)];
+  const cancel = beforePublishing(
+    ({ isHandedOver }) => isHandedOver,
+    () => forcePromotion(pair.reversed.options()),
+  );
+  await assertRejects(t, switchOver(pair.options(cancel)), withReason('SWITCHOVER_CANCELLED'));
+  t.strictSame([await writableShards(old), await writableShards(other)], [3, 0]);
+});
+
+t.test('once the standby may be promoted, a cancellation needs a confirmation', async (t) => {
+  const pair = await Pair.create(t, sites);
+  await pair.sync();
+  const [old, other] = [await pair.connect(source), await pair.connect(standby)];
+  const isPromotion = ({ role }: MirrorRecord): boolean => role === MirrorRole.PROMOTED;
+  const cancel = () => assertRejects(t, forcePromotion(pair.reversed.options()), withReason('HANDED_OVER'));
+  await switchOver(pair.options(beforePublishing(isPromotion, cancel)));
+  t.strictSame([await writableShards(old), await writableShards(other)], [0, 3]);
+
+  const back = pair.reversed;
+  await assertRejects(t, switchOver(back.options(beforePublishing(isPromotion, crash))), /killed/);
+  await forcePromotion(pair.options(), true);
+  t.strictSame([await writableShards(old), await writableShards(other)], [0, 3]);
+});
+
+t.test('revisions increase across a failback, although its switchover was completed late', async (t) => {
+  const own = await startSites(t);
+  await own[1].cluster.advance(600_000);
+  const pair = await Pair.create(t, own);
+  await pair.sync();
+  const isReversal = ({ role, peer }: MirrorRecord): boolean =>
+    role === MirrorRole.STANDBY && peer?.clusterId === promotedClusterId;
+  const promotedClusterId = await pair.with(own[1], async ({ clusterId }) => clusterId);
+  await assertRejects(t, switchOver(pair.options(beforePublishing(isReversal, crash))), /killed/);
+  await pair.advance(60_000);
+  await switchOver(pair.options());
+  const lostRevision = await (await pair.connect(own[1])).raw.set('a', 'lost');
+  await forcePromotion(pair.reversed.options());
+  t.ok((await (await pair.connect(own[0])).raw.set('a', 'new')) > lostRevision);
 });
 
 t.test('a mirror that was paused cannot write after a takeover or a promotion', async (t) => {

@@ -1,3 +1,4 @@
+import { assert } from '../../../base/assert.js';
 import type { KeySpan } from '../../../model/encoded_key.js';
 import {
   compareClaims,
@@ -46,7 +47,7 @@ export interface MirrorState {
 
 export interface MirrorWrite {
   readonly mutations: readonly Mutation[];
-  /** The source's revision. The write gets a higher one. */
+  /** The write gets a higher revision than this. */
   readonly after: number;
   /** It is stored atomically with the mutations. */
   readonly record?: MirrorRecord;
@@ -97,14 +98,16 @@ export class MirrorAccess {
     throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: fencedReason } });
   }
 
-  /** Writes atomically, across shards if necessary. The keys are user keys. */
-  async write({ mutations, after, record }: MirrorWrite, options: OperationOptions): Promise<void> {
+  /** Writes atomically, across shards if necessary. The keys are user keys. Returns the revision. */
+  async write({ mutations, after, record }: MirrorWrite, options: OperationOptions): Promise<number> {
     const mirror = record === undefined ? noRecord : encodeGenerated(MirrorRecord, record);
     const checks = mutations.length === 0 ? [anyCheck] : [];
     const { core } = this.#binding;
     // A transaction would have to roll back if it met a lock of the previous one.
     await core.locks.waitUntilUnlocked();
-    await commitAtomically(toBatchContext(core, options), { mutations, checks, after, mirror });
+    const result = await commitAtomically(toBatchContext(core, options), { mutations, checks, after, mirror });
+    assert(result.applied, 'a write of a mirror has no check that can fail');
+    return result.revision;
   }
 
   /** Deletes a span of encoded keys, shard by shard. */

@@ -180,8 +180,12 @@ function statusCommand(): Command {
     );
 }
 
-async function promote(flags: MirrorFlags & { readonly force?: boolean }, command: Command): Promise<MirrorRecord> {
-  if (flags.force === true) return withStandby(flags, command, forcePromotion);
+async function promote(
+  flags: MirrorFlags & { readonly force?: boolean; readonly confirm?: string },
+  command: Command,
+): Promise<MirrorRecord> {
+  if (flags.force === true)
+    return withStandby(flags, command, (standby) => forcePromotion(standby, flags.confirm === flags.keyspace));
   const connection = sourceConnection(flags, command, '; if the source is lost, use --force');
   const sourceMeta = await atSource(MetaClient.connect(connection)).catch(suggestForce);
   return withStandby(flags, command, (standby) =>
@@ -198,6 +202,7 @@ function promoteCommand(): Command {
   return pairCommand('promote')
     .description('stop writes at the source, catch up, and make the standby writable')
     .option('--force', 'do not contact the source, and lose the writes that have not been mirrored')
+    .option('--confirm <name>', "with --force at a switchover's source: confirm that its standby is lost")
     .action(async (flags: MirrorFlags, command: Command) => {
       const record = await promote(flags, command);
       const view = recordView(flags.keyspace, record);

@@ -81,6 +81,8 @@ export interface MirrorRecord {
   isLossless: boolean;
   /** Unsafe recovery may have lost some of the mirror's writes. */
   isDamaged: boolean;
+  /** While frozen: the standby has every change, and may have been promoted. */
+  isHandedOver: boolean;
 }
 
 /** ShardMirror is the replicated mirroring state of one shard. */
@@ -263,6 +265,7 @@ function createBaseMirrorRecord(): MirrorRecord {
     promotedAt: 0,
     isLossless: false,
     isDamaged: false,
+    isHandedOver: false,
   };
 }
 
@@ -309,6 +312,9 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
     }
     if (message.isDamaged !== false) {
       writer.uint32(112).bool(message.isDamaged);
+    }
+    if (message.isHandedOver !== false) {
+      writer.uint32(120).bool(message.isHandedOver);
     }
     return writer;
   },
@@ -438,6 +444,14 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
             message.isDamaged = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.isHandedOver = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -470,6 +484,7 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
     message.promotedAt = object.promotedAt ?? 0;
     message.isLossless = object.isLossless ?? false;
     message.isDamaged = object.isDamaged ?? false;
+    message.isHandedOver = object.isHandedOver ?? false;
     return message;
   },
 };
