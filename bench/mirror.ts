@@ -8,7 +8,7 @@ import type { SkerryClient } from '../src/client/index.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { keepOutstanding, keepRate, type LoadOutcome, microsecondsSince } from './support/drive.js';
 import { startDelayProxy } from './support/faults/delay_proxy.js';
-import { cpuSeconds } from './support/process_meters.js';
+import { cpuSeconds, machineCpuSeconds } from './support/process_meters.js';
 import { type OptionsOf, workload } from './support/workload.js';
 
 const specs = {
@@ -57,7 +57,9 @@ export const run = workload('mirror', specs, async (options, report) => {
   const reader = await standby.connect();
   await using mirror = await startMirror(source, standby, options);
   await waitUntilMirrored(writer, reader);
-  await offer(warmUpSeconds);
+  // The standby's stores have not compiled their code for transactions yet, and fall behind until they have.
+  await offer(2 * warmUpSeconds);
+  await waitUntilMirrored(writer, reader);
   const processes = { source: storePids(source), standby: storePids(standby), mirror: [mirror.pid] };
   for (let round = 0; round < options.runs; round++) {
     const [figures, lag] = await Promise.all([
@@ -92,11 +94,12 @@ async function measure(
 ): Promise<Record<string, number>> {
   const cpu = (): number[] =>
     Object.values(processes).map((pids) => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0));
-  const before = cpu();
+  const [before, machineBefore] = [cpu(), machineCpuSeconds()];
   const driven = await load();
   const usPerPut = cpu().map((after, at) => ((after - (before[at] ?? NaN)) * 1e6) / driven.done);
   return {
     'puts/s': rateOf(driven),
+    'machine cores': (machineCpuSeconds() - machineBefore) / driven.seconds,
     'put p99 ms': driven.latency.percentile(99) / 1000,
     ...Object.fromEntries(Object.keys(processes).map((name, at) => [`${name} us/put`, usPerPut[at] ?? NaN])),
   };
