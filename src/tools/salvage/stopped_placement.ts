@@ -47,7 +47,11 @@ export async function readPlacementState(
         (error: unknown) => warn(`${source.path} is skipped: ${errorMessage(error)}`),
       );
     }
-    return members.length === 0 ? null : await replayMembers(members, warn);
+    const copy = members.length === 0 ? null : await replayMembers(members, warn);
+    if (copy?.state.clusterId !== 0) return copy;
+    // The engine was never synced, and the log could not be applied.
+    warn('no placement state could be read');
+    return null;
   } finally {
     for (const log of logs) await log.close();
   }

@@ -27,7 +27,7 @@ await clock.resolve(client.set('a-expired', 'x', { expireInMs: 1 }));
 await cluster.setMetadata('service', 'web');
 await cluster.withAdmin((admin) => admin.setUser('ada', ['admin']));
 await clock.advance(3_000);
-for (const { engine } of cluster.stores) await clock.resolve(engine.sync());
+for (const { engine } of [...cluster.stores, ...cluster.placements]) await clock.resolve(engine.sync());
 await cluster.withAdmin((admin) => admin.dropKeyspace('dropped'));
 // The power fails at the instant at which this write is acknowledged.
 await clock.resolve(client.set('last', (orders['last'] = 'acknowledged')));
@@ -140,6 +140,20 @@ t.test('a corrupt entry in the log of a placement member does not prevent the sa
   const { warnings, entries } = await salvageAndRead([...stores, damaged], parent);
   t.strictSame(entries['orders'], orders);
   t.match(warnings.join('\n'), /their state may be behind/);
+});
+
+t.test('a placement member with an empty engine and a corrupt log does not prevent the salvage', async (t) => {
+  const damaged = copyOf(placement);
+  rmSync(join(damaged, 'engine'), { recursive: true });
+  await withEngine(damaged, () => Promise.resolve());
+  const segments = readdirSync(join(damaged, 'raft')).map((name) => join(damaged, 'raft', name));
+  const segment = segments.find((path) => readFileSync(path).includes('service')) ?? '';
+  const bytes = readFileSync(segment);
+  const at = bytes.indexOf('service');
+  writeFileSync(segment, bytes.fill(0xa5, at, at + 4));
+  const { warnings, entries } = await salvageAndRead([...stores, damaged], parent);
+  t.strictSame(entries['orders'], orders);
+  t.match(warnings.join('\n'), /no placement state could be read/);
 });
 
 t.test('a read error in the log of a placement member does not prevent the salvage', async (t) => {
