@@ -16,7 +16,10 @@ t.test("every state of the standby is one of the source's, with large transactio
   const { raw } = await pair.connect(source);
   const large = batchKeysMax + 1;
   await raw.write({ mutations: [...sets('a', large), ...sets('z', 1)] });
+  // Independent writes to different shards are otherwise not ordered by their revisions.
+  await raw.history.closeRevision();
   await raw.set('k', 'v');
+  await raw.history.closeRevision();
   await raw.deleteRange({ prefix: 'a' });
   await raw.write({ mutations: [...sets('b', large), ...sets('y', 1)] });
   const counts = new Set<number>();
