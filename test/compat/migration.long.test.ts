@@ -38,7 +38,9 @@ async function readCluster({ AdminClient, MetaClient, SkerryClient }: Library, c
       Buffer.from(route?.shard?.startKey ?? []).toString(),
     );
     const shards = name === 'ordered' ? starts : starts.length;
-    definitions.push({ name, partitioning, replicaCount, shards, policy: await admin.getKeyspacePolicy(name) });
+    // Fields that were added later are undefined, which JSON omits.
+    const policy: unknown = JSON.parse(JSON.stringify(await admin.getKeyspacePolicy(name)));
+    definitions.push({ name, partitioning, replicaCount, shards, policy });
   }
   const rows = await collect(meta.list());
   const metadata = Object.fromEntries(rows.map(({ key, value }) => [key, value.toString('latin1')]));

@@ -200,7 +200,7 @@ t.test('a disk counts as slow after several slow reads, not after one pause, and
 t.test('slow gets wait for the first reader, and are served if it cannot start', async (t) => {
   const db = new Bench('ab');
   const thread = new EventEmitter();
-  const pool = new ReaderPool({ binding: 'nxtedition', handle: 0n }, db, () => thread as Worker);
+  const pool = new ReaderPool({ binding: 'nxtedition', handle: 0n }, db, () => thread as unknown as Worker);
   const gets = new PointReads(db, pool, 0);
   const read = (): Promise<string> =>
     new Promise((resolve) =>

@@ -102,7 +102,8 @@ await t.test('a primary rejects the commit of a transaction that a store has rol
   await world.clock.advance(100);
   t.ok(lockCount(world) > 0, 'the other key is locked');
   net.rpc.drop(`to-${world.leaderOf(shardId).name}`);
-  await world.clock.advance(100);
+  // Followers learn of the commit with the next heartbeat, and apply it at their next tick.
+  await world.clock.advance(400);
   t.strictSame([lockCount(world), rollbackCount(world)], [0, 1]);
   net.healAll();
   const result = await world.resolve(written);
