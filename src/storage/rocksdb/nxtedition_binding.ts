@@ -44,10 +44,6 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
         walCompression: false,
         cacheSize: cacheBytes,
         cacheIndexAndFilterBlocks: !existsSync(path) || directoryBytes(path) <= cacheBytes * tableBytesPerCacheByteMax,
-        // This gives the memtables a Bloom filter, so that a get of a flushed key does not search them. It
-        // would also choose Ribbon filters for the tables, which cost more CPU to build.
-        optimize: 'point-lookup' as const,
-        filterPolicy: 'bloomfilter:10',
         parallelism: backgroundJobs,
         infoLogLevel: 'warn' as const,
         ...(compression ? ({ compaction: 'level', memtableMemoryBudget } as const) : {}),

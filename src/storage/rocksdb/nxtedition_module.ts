@@ -51,8 +51,6 @@ interface OpenOptions {
   cacheIndexAndFilterBlocks: boolean;
   /** Without a level, RocksDB's log is discarded. */
   infoLogLevel: 'warn';
-  optimize: 'point-lookup';
-  filterPolicy: string;
   /** 'level' uses zstd on all levels except L0 and the base level, and respects memtableMemoryBudget. */
   compaction?: 'level' | 'universal';
   memtableMemoryBudget?: number;
