@@ -1,5 +1,5 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { historyVersion, mirrorVersion } from '../../src/model/cluster_version.js';
+import { findVersionLack, historyVersion, mirrorVersion } from '../../src/model/cluster_version.js';
 import { compareClaims } from '../../src/model/mirror_state.js';
 import type { MirrorCommand } from '../../src/net/gen/skerry/v1/mirror.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
@@ -385,11 +385,10 @@ function checkMirrorCommand(
   { claim, record }: MirrorCommand,
   { clusterVersion }: Pick<StoreParts, 'clusterVersion'>,
 ): TypedError | null {
-  const { active, required } = clusterVersion.current;
-  if (active < mirrorVersion) {
-    if (required >= mirrorVersion) return serverIsBusy('cluster_version', busyRetryAfterMs);
-    const problem = `a mirror needs cluster version ${mirrorVersion}, but the cluster has version ${active}`;
-    return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
+  const lack = findVersionLack(clusterVersion.current, mirrorVersion, 'a mirror');
+  if (lack !== null) {
+    const isDue = clusterVersion.current.required >= mirrorVersion;
+    return isDue ? serverIsBusy('cluster_version', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
   }
   const isValid = (claim?.sessionId ?? 0) > 0 && (record === undefined || compareClaims(record.claim, claim) === 0);
   return isValid ? null : invalidArgument('claim', 'MALFORMED', 'a command and its record must have the same claim');

@@ -156,7 +156,8 @@ const compose = spawnSync('docker-compose', ['version']).status === 0 ? 'docker-
 const programs = [
   [
     'systemd-analyze --version',
-    'systemd-analyze verify deploy/systemd/skerry-placement.service deploy/systemd/skerry-store.service deploy/systemd/skerry-mirror@.service',
+    'systemd-analyze verify deploy/systemd/skerry-placement.service deploy/systemd/skerry-store.service ' +
+      'deploy/systemd/skerry-mirror@.service',
   ],
   [`${compose} version`, `${compose} -f deploy/compose.yaml config --quiet`],
 ] as const;

@@ -11,20 +11,20 @@ function open(): { pool: Mailbox; reader: Mailbox } {
 
 const get = (...keys: string[]) => ({ kind: 'get', keys, bytesMax: 1 << 24 }) as const;
 
-t.test('keys and values keep their bytes, and an answer outlives the next job', async (t) => {
+t.test('keys and values keep their bytes, and a response outlives the next job', async (t) => {
   const { pool, reader } = open();
   t.ok(pool.putGet(get('\x00\xff', '', 'k')));
   pool.announceJob();
-  t.equal(pool.takeAnswer(), null);
+  t.equal(pool.takeResponse(), null);
   const job = reader.waitForJob();
   t.strictSame(
     job?.keys.map((key) => key.toString('hex')),
     ['00ff', '', '6b'],
   );
   t.equal(job?.bytesMax, 1 << 24);
-  t.ok(reader.putAnswer([Buffer.from('value'), undefined, Buffer.alloc(0)]));
-  const values = unpackBuffers(pool.takeAnswer() ?? undefined);
-  t.equal(pool.takeAnswer(), null);
+  t.ok(reader.putResponse([Buffer.from('value'), undefined, Buffer.alloc(0)]));
+  const values = unpackBuffers(pool.takeResponse() ?? undefined);
+  t.equal(pool.takeResponse(), null);
   pool.putGet(get('another key'));
   t.strictSame(
     values.map((value) => value?.toString()),
@@ -38,8 +38,8 @@ t.test('keys or values that do not fit leave the mailbox free for the next job',
   t.ok(pool.putGet(get('k'.repeat(readerMailboxBytes - 4))));
   pool.announceJob();
   t.equal(reader.waitForJob()?.keys[0]?.length, readerMailboxBytes - 4);
-  t.notOk(reader.putAnswer([Buffer.alloc(readerMailboxBytes - 3)]));
-  t.equal(pool.takeAnswer(), null);
+  t.notOk(reader.putResponse([Buffer.alloc(readerMailboxBytes - 3)]));
+  t.equal(pool.takeResponse(), null);
   t.ok(pool.putGet(get('k')));
 });
 
@@ -49,7 +49,7 @@ t.test('a message that is announced during a get comes after it', async (t) => {
   pool.announceJob();
   pool.announceJob();
   t.not(reader.waitForJob(), null);
-  reader.putAnswer([undefined]);
+  reader.putResponse([undefined]);
   t.equal(reader.waitForJob(), null);
-  t.not(pool.takeAnswer(), null, 'the answer is kept');
+  t.not(pool.takeResponse(), null, 'the response is kept');
 });

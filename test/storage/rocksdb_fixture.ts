@@ -10,13 +10,16 @@ import { testedBinding } from './tested_binding.js';
  * Each test has its own database. A scan that is slow to skip rows that an earlier test deleted may end its
  * page early, whereas the tests of the contract expect whole pages.
  */
-export async function openRocksdbFixture(accelerator: boolean): Promise<Fixture & { readonly path: string }> {
+export async function openRocksdbFixture(
+  accelerator: boolean,
+  alwaysUsesReaders = false,
+): Promise<Fixture & { readonly path: string }> {
   const path = mkdtempSync(join(tmpdir(), 'skerry-engine-'));
   const onFatal = (error: Error): void => {
     throw error;
   };
   const open = (): Promise<Engine> =>
-    openRocksdbEngine({ binding: testedBinding, path, cacheBytes: 8 << 20, accelerator, onFatal });
+    openRocksdbEngine({ binding: testedBinding, path, cacheBytes: 8 << 20, accelerator, alwaysUsesReaders, onFatal });
   let engine = await open();
   return {
     path,

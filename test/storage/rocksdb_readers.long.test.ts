@@ -1,41 +1,12 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
-import type { Engine } from '../../src/storage/engine.js';
 import { deleteRangePointsMax } from '../../src/storage/limits.js';
-import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { all, bytes, type Fixture, get } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
-import { testedBinding } from './tested_binding.js';
+import { openRocksdbFixture } from './rocksdb_fixture.js';
 
 /** Opens an engine that reads as it does on a slow disk. */
-async function openFixture(): Promise<Fixture> {
-  const path = mkdtempSync(join(tmpdir(), 'skerry-engine-'));
-  const open = (): Promise<Engine> =>
-    openRocksdbEngine({
-      binding: testedBinding,
-      path,
-      cacheBytes: 8 << 20,
-      alwaysUsesReaders: true,
-      onFatal: (error) => {
-        throw error;
-      },
-    });
-  let engine = await open();
-  return {
-    engine,
-    reopen: async () => {
-      await engine.close();
-      return (engine = await open());
-    },
-    dispose: async () => {
-      await engine.close();
-      rmSync(path, { recursive: true });
-    },
-  };
-}
+const openFixture = (): Promise<Fixture> => openRocksdbFixture(false, true);
 
 testEngineContract(openFixture);
 

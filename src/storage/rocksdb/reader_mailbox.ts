@@ -3,19 +3,19 @@ import { readerMailboxBytes } from '../limits.js';
 import type { GetJob } from './reader_jobs.js';
 import { packedLength, packInto } from './rocksdb_protocol.js';
 
-/** The memory of one mailbox, and a counter of answers that all mailboxes of a pool share. */
+/** The memory of one mailbox, and a counter of responses that all mailboxes of a pool share. */
 export interface MailboxMemory {
   readonly own: SharedArrayBuffer;
-  readonly answers: Int32Array<SharedArrayBuffer>;
+  readonly responses: Int32Array<SharedArrayBuffer>;
 }
 
 /** The words of the header. `jobs` counts the jobs that were sent, through the mailbox or as messages. */
 const word = { jobs: 0, state: 1, length: 2, bytesMax: 3 } as const;
-const state = { empty: 0, get: 1, answered: 2 } as const;
+const state = { empty: 0, get: 1, responded: 2 } as const;
 const headerBytes = 16;
 
 /**
- * Shared memory through which a reader thread receives gets and answers them. Most gets have one small key,
+ * Shared memory through which a reader thread receives and serves gets. Most gets have one small key,
  * and a pair of messages would cost more CPU than the read. Other jobs, errors and whatever does not fit
  * travel as messages.
  *
@@ -33,8 +33,8 @@ export class Mailbox {
     this.#body = Buffer.from(memory.own, headerBytes);
   }
 
-  static create(answers: MailboxMemory['answers']): Mailbox {
-    return new Mailbox({ own: new SharedArrayBuffer(headerBytes + readerMailboxBytes), answers });
+  static create(responses: MailboxMemory['responses']): Mailbox {
+    return new Mailbox({ own: new SharedArrayBuffer(headerBytes + readerMailboxBytes), responses });
   }
 
   // Called by the pool.
@@ -60,9 +60,9 @@ export class Mailbox {
     Atomics.notify(this.#header, word.jobs);
   }
 
-  /** Returns a copy of the packed values, or null if there is no answer. */
-  takeAnswer(): ArrayBufferLike | null {
-    if (Atomics.load(this.#header, word.state) !== state.answered) return null;
+  /** Returns a copy of the packed values, or null if there is no response. */
+  takeResponse(): ArrayBufferLike | null {
+    if (Atomics.load(this.#header, word.state) !== state.responded) return null;
     const packed = Buffer.allocUnsafeSlow(this.#header[word.length] ?? 0);
     this.#body.copy(packed);
     Atomics.store(this.#header, word.state, state.empty);
@@ -71,7 +71,7 @@ export class Mailbox {
 
   // Called by the reader.
 
-  /** Blocks until the next job. Returns null if it is a message. The keys are valid until the answer. */
+  /** Blocks until the next job. Returns null if it is a message. The keys are valid until the response. */
   waitForJob(): { readonly keys: readonly Buffer[]; readonly bytesMax: number } | null {
     // The notification of the previous job may arrive after that job was taken.
     while (Atomics.load(this.#header, word.jobs) === this.#jobsTaken) {
@@ -89,12 +89,12 @@ export class Mailbox {
   }
 
   /** Returns false if the values do not fit. */
-  putAnswer(values: readonly (Buffer | null | undefined)[]): boolean {
+  putResponse(values: readonly (Buffer | null | undefined)[]): boolean {
     if (packedLength(values) > this.#body.length) return false;
     this.#header[word.length] = packInto(this.#body, values);
-    Atomics.store(this.#header, word.state, state.answered);
-    Atomics.add(this.memory.answers, 0, 1);
-    Atomics.notify(this.memory.answers, 0);
+    Atomics.store(this.#header, word.state, state.responded);
+    Atomics.add(this.memory.responses, 0, 1);
+    Atomics.notify(this.memory.responses, 0);
     return true;
   }
 }

@@ -17,7 +17,7 @@ export interface ReaderSettings extends PoolSettings {
   readonly mailbox: MailboxMemory;
 }
 
-/** A reader's first message is empty and says that it is ready. Each later one answers a job. */
+/** A reader's first message is empty and says that it is ready. Each later one is the result of a job. */
 export interface ReaderMessage extends ReaderResult {
   readonly error?: { readonly isCorruption: boolean; readonly message: string };
 }
@@ -48,9 +48,9 @@ export class ReaderPool {
   readonly #startThread: typeof startThread;
   /** All threads that have not exited. */
   readonly #readers = new Set<Reader>();
-  /** Counts the answers in all mailboxes, so that one wait covers them. */
-  readonly #answers = new Int32Array(new SharedArrayBuffer(4));
-  #isAwaitingAnswers = false;
+  /** Counts the responses in all mailboxes, so that one wait covers them. */
+  readonly #responses = new Int32Array(new SharedArrayBuffer(4));
+  #isAwaitingResponses = false;
   /** The most recently used reader is last and is used first, so that surplus ones stay idle. */
   readonly #idle: Reader[] = [];
   /** A source goes to the back after each task, so that a read of many keys does not delay small ones. */
@@ -104,7 +104,7 @@ export class ReaderPool {
       this.#readyCount++;
       this.#idleTimer ??= setInterval(() => this.#retireIdle(), readerIdleMs).unref();
       this.#idle.push(reader);
-      if (!this.#isAwaitingAnswers) void this.#awaitAnswers();
+      if (!this.#isAwaitingResponses) void this.#awaitResponses();
     } catch (error) {
       // The process has no thread or descriptor to spare. Reads work without more readers, only slower.
       if (!hasCode(error, 'ERR_WORKER_INIT_FAILED')) throw error;
@@ -140,7 +140,7 @@ export class ReaderPool {
 
   #startReader(): Promise<Reader> {
     return new Promise((resolve, reject) => {
-      const mailbox = Mailbox.create(this.#answers);
+      const mailbox = Mailbox.create(this.#responses);
       const worker = this.#startThread({ ...this.#settings, mailbox: mailbox.memory });
       const reader: Reader = { worker, mailbox, task: null, idleSinceMs: performance.now() };
       this.#readers.add(reader);
@@ -187,16 +187,16 @@ export class ReaderPool {
   }
 
   /** Runs until the storage thread ends. The wait does not keep its event loop alive. */
-  async #awaitAnswers(): Promise<never> {
-    this.#isAwaitingAnswers = true;
+  async #awaitResponses(): Promise<never> {
+    this.#isAwaitingResponses = true;
     for (;;) {
-      const seen = Atomics.load(this.#answers, 0);
+      const seen = Atomics.load(this.#responses, 0);
       for (const reader of this.#readers) {
-        const packed = reader.task === null ? null : reader.mailbox.takeAnswer();
+        const packed = reader.task === null ? null : reader.mailbox.takeResponse();
         if (packed !== null) this.#complete(reader, { packed });
       }
-      const { async, value } = Atomics.waitAsync(this.#answers, 0, seen);
-      // If more answers have arrived meanwhile, requests and replies get their turn first.
+      const { async, value } = Atomics.waitAsync(this.#responses, 0, seen);
+      // If more responses have arrived meanwhile, requests and replies get their turn first.
       await (async ? value : setImmediate());
     }
   }

@@ -30,16 +30,16 @@ function respond(run: () => ReaderMessage | null): boolean {
   return result !== null;
 }
 
-function answerGet(keys: readonly Buffer[], bytesMax: number): ReaderMessage | null {
+function serveGet(keys: readonly Buffer[], bytesMax: number): ReaderMessage | null {
   const values = db.getMany(keys, bytesMax);
-  return !values.includes(null) && mailbox.putAnswer(values) ? null : toGetResult(values);
+  return !values.includes(null) && mailbox.putResponse(values) ? null : toGetResult(values);
 }
 
 port.postMessage({} satisfies ReaderMessage);
 for (let jobs = 1; ; jobs++) {
   const get = mailbox.waitForJob();
   let isPosted: boolean;
-  if (get !== null) isPosted = respond(() => answerGet(get.keys, get.bytesMax));
+  if (get !== null) isPosted = respond(() => serveGet(get.keys, get.bytesMax));
   else {
     const job = must(receiveMessageOnPort(port), 'the announced message').message as ReaderJob | null;
     if (job === null) break;

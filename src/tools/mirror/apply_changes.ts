@@ -37,7 +37,7 @@ export async function revealStandby(claim: KeyspaceClaim): Promise<void> {
 
 /**
  * Converts a row of the source to a write. An expiry keeps its absolute time. Locks are mirrored too, so that
- * nobody acquires one after a promotion while its holder at the source may still rely on it.
+ * no client acquires one after a promotion while its holder at the source may still rely on it.
  */
 export function toMutation(isOrdered: boolean, encodedKey: Buffer, row: Buffer | null): Mutation {
   const key = isOrdered ? encodedKey : encodedKey.subarray(tokenBytes);

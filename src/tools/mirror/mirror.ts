@@ -165,7 +165,7 @@ class Mirror {
     }
   }
 
-  /** Checks both keyspaces without changing them, so that a mirror with wrong arguments disturbs nobody. */
+  /** Checks both keyspaces without changing them, so that wrong arguments do not stop another mirror. */
   async #examine(client: KeyspaceClient): Promise<MirrorState> {
     const { name, signal } = this.#options;
     // The standby comes first, so that a promotion is noticed while the source is down.
@@ -258,7 +258,7 @@ class Mirror {
     }
   }
 
-  /** Without this, the cursor of an idle source would stand still, and look like a lag. */
+  /** Without this, the cursor of an idle source would not advance, and would look like a lag. */
   async #advanceSource(claim: KeyspaceClaim): Promise<void> {
     await this.#source.cut(claim.signal);
     const { shards, timeMs, retainMs } = this.#source.state;

@@ -55,6 +55,16 @@ function withCorruptTable(store: string, share: number): string {
   return copy;
 }
 
+function withCorruptPlacementLog(): string {
+  const damaged = copyOf(placement);
+  const segments = readdirSync(join(damaged, 'raft')).map((name) => join(damaged, 'raft', name));
+  const segment = segments.find((path) => readFileSync(path).includes('service')) ?? '';
+  const bytes = readFileSync(segment);
+  const at = bytes.indexOf('service');
+  writeFileSync(segment, bytes.fill(0xa5, at, at + 4));
+  return damaged;
+}
+
 /**
  * Salvages in a new process. The harper binding has one block cache for each process, from which the corrupt
  * copy of a table file would get the intact blocks of its original.
@@ -131,26 +141,16 @@ t.test('a store without its engine is skipped, and one without its log is still 
 });
 
 t.test('a corrupt entry in the log of a placement member does not prevent the salvage', async (t) => {
-  const damaged = copyOf(placement);
-  const segments = readdirSync(join(damaged, 'raft')).map((name) => join(damaged, 'raft', name));
-  const segment = segments.find((path) => readFileSync(path).includes('service')) ?? '';
-  const bytes = readFileSync(segment);
-  const at = bytes.indexOf('service');
-  writeFileSync(segment, bytes.fill(0xa5, at, at + 4));
+  const damaged = withCorruptPlacementLog();
   const { warnings, entries } = await salvageAndRead([...stores, damaged], parent);
   t.strictSame(entries['orders'], orders);
   t.match(warnings.join('\n'), /their state may be behind/);
 });
 
 t.test('a placement member with an empty engine and a corrupt log does not prevent the salvage', async (t) => {
-  const damaged = copyOf(placement);
+  const damaged = withCorruptPlacementLog();
   rmSync(join(damaged, 'engine'), { recursive: true });
   await withEngine(damaged, () => Promise.resolve());
-  const segments = readdirSync(join(damaged, 'raft')).map((name) => join(damaged, 'raft', name));
-  const segment = segments.find((path) => readFileSync(path).includes('service')) ?? '';
-  const bytes = readFileSync(segment);
-  const at = bytes.indexOf('service');
-  writeFileSync(segment, bytes.fill(0xa5, at, at + 4));
   const { warnings, entries } = await salvageAndRead([...stores, damaged], parent);
   t.strictSame(entries['orders'], orders);
   t.match(warnings.join('\n'), /no placement state could be read/);

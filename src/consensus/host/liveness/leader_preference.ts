@@ -17,7 +17,7 @@ interface RankedReplica extends Pick<Replica, 'replicaId' | 'stateMachine' | 'co
  * unless their vote requests have shown that their logs are older than its own.
  *
  * For example, A leads, B is the fallback, and T should never lead. A commits an entry with T alone, and
- * fails. B campaigns first, and T rejects it because B lacks the entry. T now has nobody to wait for and
+ * fails. B campaigns first, and T rejects it because B lacks the entry. T now has no voter to wait for and
  * wins. It replicates the entry to B, and transfers the leadership there without waiting for placement.
  */
 export class LeaderPreference {
