@@ -14,3 +14,4 @@ plugins:
       - outputJsonMethods=false
       - outputClientImpl=false
       - useExactTypes=false
+      - useJsTypeOverride=true
