@@ -40,25 +40,7 @@ export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): bo
 }
 
 /**
- * The order-preserving key encoding:
- *
- *     string   its UTF-8, so that clients of other protocols can use the same key
- *     bytes    f8, the bytes
- *     tuple    f9, the parts, separated by 01
- *     lock     fa, the lock's name as a tuple (locks/lock.ts)
- *     waiter   fb, the tuple of an entry in a lock's wait queue
- *     queue    fc, the queue's name as a tuple, and the key of a message (queue/queue_layout.ts)
- *
- * Only the first three are user keys, and user ranges end before the others. UTF-8 has no byte above f4,
- * so strings sort first, then bytes, then tuples. Tuples are compared part by part, and a tuple sorts before
- * its extensions. The part types sort in this order:
- *
- *     bytes    01, the bytes with 00 escaped as 00 ff, 00
- *     string   02, its UTF-8 with 00 escaped as 00 ff, 00    (so strings sort by code point)
- *     number   03, 8 bytes of big-endian IEEE 754 with the sign bit inverted (all bits if negative)
- *     bigint   04, 80 + n, its n big-endian bytes (if negative: 80 - n, and the bits inverted)
- *     false    05
- *     true     06
+ * The order-preserving key encoding, which docs/protocol.md defines and clients/vectors.json tests.
  *
  * The order of the types follows existing tuple encodings, and the escaping of zero bytes follows
  * FoundationDB. Numbers are encoded differently, because in FoundationDB's encoding 1.5 sorts after 2 and 2n
