@@ -68,8 +68,9 @@ t.test('writes that share a revision and exceed a transaction are applied while 
       const held: LoggedChange[] = [];
       for await (const { changes: more, resolved } of changes(...args)) {
         held.push(...more);
-        if (held.length % count === 0)
-          yield { changes: held.splice(0).map((one) => ({ ...one, revision: resolved })), resolved };
+        // `resolved` may be above the revision that caughtUp() waits for, which would then return too early.
+        const revision = held.at(-1)?.revision ?? 0;
+        if (held.length % count === 0) yield { changes: held.splice(0).map((one) => ({ ...one, revision })), resolved };
       }
     };
     mirror.write = async (request, options) => {
