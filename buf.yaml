@@ -6,5 +6,8 @@ lint:
   except:
     # Services carry the names of the design: Kv, RaftTransport, Placement, Admin.
     - SERVICE_SUFFIX
+  ignore_only:
+    # The name of this package is a standard.
+    PACKAGE_VERSION_SUFFIX: [proto/google]
 breaking:
   use: [FILE]

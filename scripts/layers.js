@@ -11,6 +11,7 @@ const kernel = [...network, 'src/consensus', 'src/storage'];
 const serverHooks = ['src/compat/connections.js', 'src/compat/directories.js'];
 const server = [...kernel, 'src/server', ...serverHooks];
 const servers = [...server, 'store', 'placement'];
+const frontends = ['redis', 'deno_kv', 'gateway'].map((name) => `src/frontends/${name}/index.js`);
 const placementCore = [...kernel, 'placement/state', 'placement/limits.js', 'placement/typed_failure.js'];
 
 /**
@@ -33,7 +34,7 @@ const allowedImports = {
   'src/server': kernel,
   store: server,
   // This file assembles the process, and is the only part of a store that knows the frontends.
-  'store/store_server.ts': [...server, 'store', 'src/frontends/redis/index.js', 'src/frontends/deno_kv/index.js'],
+  'store/store_server.ts': [...server, 'store', ...frontends],
   placement: server,
   'placement/state': [...placementCore, 'placement/planning/rules/placement_rules.js', 'placement/scrub/verdict.js'],
   'placement/planning': [...placementCore, 'placement/view', 'placement/operators'],
@@ -50,6 +51,7 @@ const allowedImports = {
     'src/net/wire/frontend_rows.js',
   ],
   'src/frontends/deno_kv': [...codecs, 'src/access', 'src/net/transport', 'src/client'],
+  'src/frontends/gateway': [...network, 'src/client'],
   'src/tools/backup': [...network, 'src/storage', 'src/client'],
   'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
   'src/tools/certificates': contract,

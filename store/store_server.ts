@@ -27,6 +27,7 @@ import { startMetricsServer } from '../src/net/transport/port/metrics.js';
 import { debugService } from './debug_service.js';
 import { storeMetrics } from './store_metrics.js';
 import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
+import { type ConnectOptions, Gateway } from '../src/frontends/gateway/index.js';
 import type { RedisServer } from '../src/frontends/redis/index.js';
 import { withMachineLabel } from './placement/machine_label.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
@@ -67,6 +68,7 @@ export class StoreServer {
   #metrics: SocketServer | null = null;
   #redis: RedisServer | null = null;
   #denoKv: DenoKvServer | null = null;
+  #gateway: Gateway | null = null;
   #store: Store | null = null;
   #closing: Promise<void> | null = null;
 
@@ -213,8 +215,15 @@ export class StoreServer {
       serversAreAuthenticated: this.#tls !== null,
     };
     let registry: Registry | null = null;
+    this.#gateway = new Gateway({
+      cluster: () => this.#describeCluster(store),
+      admit: (caller) => store.access.admit(caller),
+      runtime: store.clusterRuntime,
+      logger,
+    });
     const services = [
       kvGrpcService(store.kv),
+      this.#gateway.service,
       placementRecoveryService(recovery),
       debugService(store.access, () => registry),
     ];
@@ -229,15 +238,19 @@ export class StoreServer {
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }
 
-  /** Starts the Redis and Deno KV listeners. They use a cluster client with this server's identity. */
+  /** The frontends use a cluster client with this server's identity. */
+  #describeCluster(store: Store): ConnectOptions {
+    const { cert, key, passphrase, ca } = this.#options.config.tls;
+    const tls = cert === undefined ? undefined : { cert, key, passphrase, ca };
+    // Pin the cluster id, because a remembered member's address may now belong to another cluster.
+    return { placement: this.#members.addresses, clusterId: store.kv.clusterId, tls, ownStore: store.kv };
+  }
+
+  /** Starts the Redis and Deno KV listeners. */
   async #startFrontends(store: Store, { redis, denoKv }: Frontends): Promise<void> {
     const { config, logger } = this.#options;
     const { redisAddress, denoKvAddress } = config;
-    const { cert, key, passphrase, ca } = config.tls;
-    const clientTls = cert === undefined ? undefined : { cert, key, passphrase, ca };
-    // Pin the cluster id, because a remembered member's address may now belong to another cluster.
-    const { clusterId } = store.kv;
-    const cluster = { placement: this.#members.addresses, clusterId, tls: clientTls, ownStore: store.kv };
+    const cluster = this.#describeCluster(store);
     const tls = this.#tls?.accepting ?? null;
     const admit = (caller: Credentials): AuthResult => store.access.admit(caller);
     const common = { tls, admit, runtime: store.clusterRuntime, logger };
@@ -271,8 +284,8 @@ export class StoreServer {
 
   async #closeAll(): Promise<void> {
     this.#grpc?.setServing(false);
-    // Close both concurrently, because each waits for its requests and the time for shutdown is short.
-    await Promise.all([this.#redis?.close(), this.#denoKv?.close()]);
+    // Close them concurrently, because each waits for its requests and the time for shutdown is short.
+    await Promise.all([this.#redis?.close(), this.#denoKv?.close(), this.#gateway?.close()]);
     const store = this.#store;
     await store?.leave();
     await (store ?? this.#raftLog)?.close();

@@ -1,5 +1,5 @@
 import { type Engine, EngineError } from '../../src/storage/engine.js';
-import { isConsumerRow, isLockRow } from '../../src/net/wire/client_rows.js';
+import { isConsumerRow, isIdempotencyRow, isLockRow } from '../../src/net/wire/client_rows.js';
 import { isLeasedDenoMessage, isRedisNodeRow } from '../../src/net/wire/frontend_rows.js';
 import { counterBytes, type Mutation } from '../../src/net/wire/kv_codec.js';
 import { decodeRow, rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
@@ -69,10 +69,11 @@ function storedValueBytes(mutation: Mutation): number | null {
 }
 
 /**
- * Whether freeing space may depend on the entry. A job may need a lock before it deletes. A consumer
- * may move a message to another shard, which does not see the matching delete. Redis frontends need their
- * registration rows to discover each other.
+ * Whether freeing space may depend on the entry. A job may need a lock before it deletes, and a delete may
+ * have an idempotency key. A consumer may move a message to another shard, which does not see the matching
+ * delete. Redis frontends need their registration rows to discover each other.
  */
 function isBookkeeping({ key, value }: Extract<Mutation, { kind: 'set' }>): boolean {
-  return isLockRow(key, value) || isConsumerRow(key, value) || isLeasedDenoMessage(key, value) || isRedisNodeRow(key);
+  const isClientRow = isLockRow(key, value) || isConsumerRow(key, value) || isIdempotencyRow(key, value);
+  return isClientRow || isLeasedDenoMessage(key, value) || isRedisNodeRow(key);
 }

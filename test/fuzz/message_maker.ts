@@ -13,10 +13,9 @@ interface Field {
 }
 
 const files = ['access', 'admin', 'kv', 'members', 'metadata', 'placement', 'recover'];
-const types = loadSync(
-  files.map((name) => `skerry/v1/${name}.proto`),
-  { includeDirs: ['proto'] },
-);
+const types = loadSync([...files.map((name) => `skerry/v1/${name}.proto`), 'skerry/gateway/v1/gateway.proto'], {
+  includeDirs: ['proto'],
+});
 
 const depthMax = 6;
 const numbers = [0, 1, 1, 2, 3, 11, 255, 4_097, 2 ** 31, 2 ** 32 - 1, 2 ** 53 - 1] as const;
@@ -52,30 +51,30 @@ export class MessageMaker {
     const [, service = '', method = ''] = path.split('/');
     const calls = must(types[service], service) as ServiceDefinition;
     const { name } = must(calls[method], method).requestType.type as { readonly name: string };
-    return this.message(name);
+    return this.message(name, 0, service.slice(0, service.lastIndexOf('.')));
   }
 
   /** Generates a message. `type` is its name in the .proto files. */
-  message(type: string, depth = 0): Buffer {
-    const { field: fields } = must(types[`skerry.v1.${type}`], type).type as { readonly field: readonly Field[] };
+  message(type: string, depth = 0, scope = 'skerry.v1'): Buffer {
+    const { field: fields } = must(types[`${scope}.${type}`], type).type as { readonly field: readonly Field[] };
     const writer = new BinaryWriter();
     for (const field of fields) {
       const isKnown = field.name in this.#known;
       const count = isKnown ? 1 : this.pick(field.label === 'LABEL_REPEATED' ? [0, 1, 1, 2, 3] : [0, 1, 1]);
-      for (let left = depth < depthMax ? count : 0; left > 0; left--) this.#write(writer, field, depth);
+      for (let left = depth < depthMax ? count : 0; left > 0; left--) this.#write(writer, field, depth, scope);
     }
     return Buffer.from(writer.finish());
   }
 
-  #write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number): void {
+  #write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number, scope: string): void {
     const known = this.#known[name];
     const tag = number << 3;
-    if (type === 'TYPE_MESSAGE' && !(`skerry.v1.${typeName.split('.').at(-1)}` in types)) {
+    if (type === 'TYPE_MESSAGE' && !(`${scope}.${typeName.split('.').at(-1)}` in types)) {
       // An entry of a map of strings.
       const entry = new BinaryWriter().uint32(10).bytes(this.key()).uint32(18).bytes(this.key());
       writer.uint32(tag | 2).bytes(entry.finish());
     } else if (type === 'TYPE_MESSAGE') {
-      const nested = this.message(must(typeName.split('.').at(-1), 'a type'), depth + 1);
+      const nested = this.message(must(typeName.split('.').at(-1), 'a type'), depth + 1, scope);
       writer.uint32(tag | 2).bytes(nested);
     } else if (type === 'TYPE_BYTES' || type === 'TYPE_STRING') {
       const text = String(this.pick(known ?? texts));

@@ -79,6 +79,11 @@ export class KeyspaceClient {
     return this.#core.keyspace.keyspaceId;
   }
 
+  /** True if placement has reported that the keyspace no longer exists. */
+  get isDropped(): boolean {
+    return this.#core.isDropped;
+  }
+
   get isOrdered(): boolean {
     return this.#core.keyspace.partitioning !== partitioningHash;
   }

@@ -82,8 +82,13 @@ export async function connect<T = unknown>(kvOptions: KvOptions<T>): Promise<Kv<
 }
 
 /** Returns the typed view of a client's whole keyspace. Closing it closes the client. */
-export function createKv<T>(client: KeyspaceClient, values = new ValueCodec(codecs.json, null)): Kv<T> {
-  return new Kv({
+export function createKv<T>(client: KeyspaceClient, values?: ValueCodec): Kv<T> {
+  return new Kv(createScope(client, values));
+}
+
+/** Returns the context of a client's whole keyspace. */
+export function createScope(client: KeyspaceClient, values = new ValueCodec(codecs.json, null)): Scope {
+  return {
     client,
     raw: new SkerryClient(client),
     keys: KeyCodec.whole,
@@ -92,7 +97,7 @@ export function createKv<T>(client: KeyspaceClient, values = new ValueCodec(code
     leases: new OpenLeases(),
     consumers: new Set(),
     timeoutMs: client.timeoutMs,
-  });
+  };
 }
 
 /**

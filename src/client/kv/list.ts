@@ -139,8 +139,8 @@ export class List<T> implements AsyncIterable<Entry<T>> {
 }
 
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */
-function decodeCursor(cursor: unknown): Buffer | undefined {
+export function decodeCursor(cursor: unknown, field = 'after'): Buffer | undefined {
   if (cursor === undefined || cursor === null || cursor === '') return undefined;
   if (typeof cursor === 'string' && /^[\w-]{2,}$/.test(cursor)) return Buffer.from(cursor, 'base64url');
-  throw invalidArgument('after', 'MALFORMED', 'after must be the cursor of an earlier list');
+  throw invalidArgument(field, 'MALFORMED', `${field} must be the cursor of an earlier list`);
 }

@@ -1,12 +1,23 @@
 /**
- * The rows in which clients keep locks and queue messages. Stores treat them as ordinary entries, except that
- * a keyspace at its quota must recognize them (store/quotas/write_growth.ts).
+ * The rows in which clients keep locks, queue messages and idempotency records. Stores treat them as ordinary
+ * entries, except that a keyspace at its quota must recognize them (store/quotas/write_growth.ts).
  */
 
 /** The first bytes of their keys. The client's key_codec.ts has the whole key encoding. */
 export const lockTag = 0xfa;
 export const waiterTag = 0xfb;
 export const queueTag = 0xfc;
+export const idempotencyTag = 0xfd;
+
+/** The gateway's idempotency.ts describes the format of its records. */
+export const idempotencyFormatVersion = 1;
+export const idempotencyDigestBytes = 16;
+
+export function isIdempotencyRow(key: Buffer, value: Buffer): boolean {
+  return (
+    key[0] === idempotencyTag && key.length === 1 + idempotencyDigestBytes && value[0] === idempotencyFormatVersion
+  );
+}
 
 /** The header of a queue message. The client's message_codec.ts describes its format. */
 export const messageFormatVersion = 1;

@@ -26,6 +26,9 @@ const several = <T>(prng: Prng, make: () => T): T[] => Array.from({ length: prng
 /** None of these calls reconfigures the cluster, so the regular client must stay unaffected. */
 const skerryCalls = [
   ...['Get', 'Set', 'Scan', 'BatchGet', 'Batch'].map((method) => `/skerry.v1.Kv/${method}`),
+  ...['Get', 'Put', 'Delete', 'Increment', 'Range', 'Write', 'Watch', 'Changes', 'Lock'].map(
+    (method) => `/skerry.gateway.v1.Gateway/${method}`,
+  ),
   ...['GetClusterInfo', 'ListRoutes', 'WatchRoutes'].map((method) => `/skerry.v1.Placement/${method}`),
   ...['/skerry.v1.Metadata/Get', '/skerry.v1.Members/List', '/skerry.v1.Admin/ListStores'],
 ];

@@ -170,6 +170,17 @@ export class Lease implements AsyncDisposable {
     return [...this.#entries.values()];
   }
 
+  /** @internal The milliseconds until the lease ends unless it is renewed, or 0 if it has ended. */
+  get remainingMs(): number {
+    this.#updateOldest();
+    return this.#checkDeadline() ? 0 : Math.max(0, this.#leftMs());
+  }
+
+  /** @internal Ends the lease, and leaves its entries to expire. */
+  abandon(): void {
+    this.#finish('was abandoned');
+  }
+
   /** @internal Drops the entry of a key if it is older than `revision`. */
   forget(name: string, revision = Infinity): void {
     if ((this.#entries.get(name)?.revision ?? Infinity) >= revision) return;
@@ -265,9 +276,13 @@ export class Lease implements AsyncDisposable {
   /** Returns whether the lease has ended. It ends the lease first if an entry is close to expiring. */
   #checkDeadline(): boolean {
     if (this.#hasEnded || this.#leftMs() > 0) return this.#hasEnded;
-    this.#oldest = earliest([...this.#entries.values()].map(({ sent }) => sent));
+    this.#updateOldest();
     if (this.#leftMs() <= 0) this.#finish('could not be renewed in time');
     return this.#hasEnded;
+  }
+
+  #updateOldest(): void {
+    this.#oldest = earliest([...this.#entries.values()].map(({ sent }) => sent));
   }
 
   #finish(how: string): void {

@@ -4,7 +4,7 @@ import { randomInt, sleep } from '../../../base/runtime.js';
 import { Signals } from '../../core/abort_signals.js';
 import { checkOptionNames, noOptions, validateTimeoutMs, type OperationOptions } from '../../core/arguments.js';
 import { abortedError, SkerryError } from '../../errors.js';
-import { Atomic, type Held } from '../../kv/atomic.js';
+import { Atomic, type Held, toLockCheck } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
 import { noEntry, type Revision, type Scope } from '../../kv/entry.js';
 import { copyKey, KeyCodec, type Key } from '../../kv/key_codec.js';
@@ -56,6 +56,11 @@ export class Lock implements Held, AsyncDisposable {
    */
   get signal(): AbortSignal {
     return this.#lease.signal;
+  }
+
+  /** @internal For the gateway, which holds locks on behalf of its callers. */
+  get lease(): Lease {
+    return this.#lease;
   }
 
   /** Releases the lock. If no store confirms the release, the call still resolves and the lock expires. */
@@ -112,6 +117,29 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
     }
   };
   return scope.client.track(run());
+}
+
+/**
+ * Takes over the renewal of a lock from a process that will not release it. Resolves with null if the lock no
+ * longer has this token.
+ */
+export async function resumeLock(
+  scope: Scope,
+  { name, token }: Held,
+  { ttl = lockTtlMsDefault, ...options }: Pick<TermOptions, 'ttl'> & OperationOptions,
+): Promise<Lock | null> {
+  const check = toLockCheck({ name, token });
+  const lease = new Lease(scope, validateTtl(ttl), `the lock ${String(name)}`, 'one entry');
+  const finish = lease.begin([check.key]);
+  let isHeld = false;
+  try {
+    const touch = { type: 'touch', key: check.key, expireInMs: ttl } as const;
+    isHeld = (await scope.client.writeUrgently({ checks: [check], mutations: [touch] }, options)).ok;
+  } finally {
+    finish(isHeld ? check.revision : null);
+    if (!isHeld) lease.abandon();
+  }
+  return isHeld ? new Lock(name, token, lease) : null;
 }
 
 /** Campaigns repeatedly, and yields each term that it wins. */

@@ -104,19 +104,6 @@ export interface GetResponse {
   entry: Entry | undefined;
 }
 
-/** GetManyRequest reads keys. See GetRequest for the other fields. */
-export interface GetManyRequest {
-  keyspace: string;
-  keys: Uint8Array[];
-  consistency: Consistency;
-  maxStalenessMs?: number | undefined;
-}
-
-/** GetManyResponse has one result for each key, in the order of the request. */
-export interface GetManyResponse {
-  results: GetResponse[];
-}
-
 /** PutRequest writes a value. See Mutation and WriteRequest for the fields. */
 export interface PutRequest {
   keyspace: string;
@@ -356,7 +343,10 @@ export interface AcquireLock {
   waitTimeoutMs: number;
   /** JSON text that other clients can read through `kv.locks`, or empty. */
   valueJson: string;
-  /** Continues to hold the lock that has this token, after its stream broke. Pass the same ttl_ms as before. */
+  /**
+   * Continues to hold the lock that has this token, after its stream broke. Pass the same ttl_ms as before. Resume
+   * only a lock for which a confirmation has arrived, because the earlier store may otherwise still release it.
+   */
   resumeToken: number;
 }
 
@@ -707,152 +697,6 @@ export const GetResponse: MessageFns<GetResponse> = {
   fromPartial(object: DeepPartial<GetResponse>): GetResponse {
     const message = createBaseGetResponse();
     message.entry = object.entry !== undefined && object.entry !== null ? Entry.fromPartial(object.entry) : undefined;
-    return message;
-  },
-};
-
-function createBaseGetManyRequest(): GetManyRequest {
-  return { keyspace: '', keys: [], consistency: 0, maxStalenessMs: undefined };
-}
-
-export const GetManyRequest: MessageFns<GetManyRequest> = {
-  encode(message: GetManyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.keyspace !== '') {
-      writer.uint32(10).string(message.keyspace);
-    }
-    for (const v of message.keys) {
-      writer.uint32(18).bytes(v!);
-    }
-    if (message.consistency !== 0) {
-      writer.uint32(24).int32(message.consistency);
-    }
-    if (message.maxStalenessMs !== undefined) {
-      writer.uint32(32).uint32(message.maxStalenessMs);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): GetManyRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error('protobuf decode recursion limit exceeded');
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseGetManyRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.keyspace = reader.string();
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.keys.push(reader.bytes());
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.consistency = reader.int32() as any;
-            continue;
-          }
-          case 4: {
-            if (tag !== 32) {
-              break;
-            }
-
-            message.maxStalenessMs = reader.uint32();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<GetManyRequest>): GetManyRequest {
-    return GetManyRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetManyRequest>): GetManyRequest {
-    const message = createBaseGetManyRequest();
-    message.keyspace = object.keyspace ?? '';
-    message.keys = object.keys?.map((e) => e) || [];
-    message.consistency = object.consistency ?? 0;
-    message.maxStalenessMs = object.maxStalenessMs ?? undefined;
-    return message;
-  },
-};
-
-function createBaseGetManyResponse(): GetManyResponse {
-  return { results: [] };
-}
-
-export const GetManyResponse: MessageFns<GetManyResponse> = {
-  encode(message: GetManyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    for (const v of message.results) {
-      GetResponse.encode(v!, writer.uint32(10).fork()).join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): GetManyResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error('protobuf decode recursion limit exceeded');
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseGetManyResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.results.push(GetResponse.decode(reader, reader.uint32()));
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<GetManyResponse>): GetManyResponse {
-    return GetManyResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetManyResponse>): GetManyResponse {
-    const message = createBaseGetManyResponse();
-    message.results = object.results?.map((e) => GetResponse.fromPartial(e)) || [];
     return message;
   },
 };
@@ -3062,16 +2906,6 @@ export const GatewayService = {
     responseSerialize: (value: GetResponse): Buffer => Buffer.from(GetResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetResponse => GetResponse.decode(value),
   },
-  /** GetMany reads several entries. The keys of one shard are read from a consistent snapshot. */
-  getMany: {
-    path: '/skerry.gateway.v1.Gateway/GetMany' as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: GetManyRequest): Buffer => Buffer.from(GetManyRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): GetManyRequest => GetManyRequest.decode(value),
-    responseSerialize: (value: GetManyResponse): Buffer => Buffer.from(GetManyResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): GetManyResponse => GetManyResponse.decode(value),
-  },
   /** Put writes one entry. It is acknowledged once it is synced on a majority. */
   put: {
     path: '/skerry.gateway.v1.Gateway/Put' as const,
@@ -3160,8 +2994,6 @@ export const GatewayService = {
 export interface GatewayServer extends UntypedServiceImplementation {
   /** Get reads one entry. */
   get: handleUnaryCall<GetRequest, GetResponse>;
-  /** GetMany reads several entries. The keys of one shard are read from a consistent snapshot. */
-  getMany: handleUnaryCall<GetManyRequest, GetManyResponse>;
   /** Put writes one entry. It is acknowledged once it is synced on a majority. */
   put: handleUnaryCall<PutRequest, PutResponse>;
   /** Delete removes one entry. It succeeds whether or not the entry exists. */

@@ -1,0 +1,86 @@
+import { Metadata, status, type StatusObject } from '@grpc/grpc-js';
+import type { SkerryError, SkerryErrorCode } from '../../client/errors.js';
+import { ErrorInfo, RetryInfo, Status } from '../../net/gen/google/rpc/status_details.js';
+import { encodeGenerated } from '../../net/wire/generated_messages.js';
+import { statusTextBytesMax } from './limits.js';
+
+/** Proxies and client libraries retry UNAVAILABLE, so a write with an unknown outcome never has that code. */
+const statusCodes: Readonly<Record<SkerryErrorCode, status>> = {
+  INVALID_ARGUMENT: status.INVALID_ARGUMENT,
+  DEADLINE_EXCEEDED: status.DEADLINE_EXCEEDED,
+  UNDETERMINED: status.UNKNOWN,
+  ABORTED: status.ABORTED,
+  CLIENT_CLOSED: status.UNAVAILABLE,
+  CLIENT_OVERLOADED: status.RESOURCE_EXHAUSTED,
+  PLACEMENT_UNAVAILABLE: status.UNAVAILABLE,
+  STORE_UNAVAILABLE: status.UNAVAILABLE,
+  NOT_LEADER: status.UNAVAILABLE,
+  STALE_ROUTE: status.UNAVAILABLE,
+  SERVER_BUSY: status.RESOURCE_EXHAUSTED,
+  KEY_LOCKED: status.ABORTED,
+  DISK_FULL: status.RESOURCE_EXHAUSTED,
+  QUOTA_EXCEEDED: status.RESOURCE_EXHAUSTED,
+  CLUSTER_MISMATCH: status.FAILED_PRECONDITION,
+  KEYSPACE_NOT_FOUND: status.NOT_FOUND,
+  SHARD_NOT_FOUND: status.UNAVAILABLE,
+  STORE_NOT_FOUND: status.UNAVAILABLE,
+  OPERATOR_NOT_FOUND: status.NOT_FOUND,
+  ALREADY_EXISTS: status.ALREADY_EXISTS,
+  FAILED_PRECONDITION: status.FAILED_PRECONDITION,
+  PERMISSION_DENIED: status.PERMISSION_DENIED,
+  UNAUTHENTICATED: status.UNAUTHENTICATED,
+  UNREADABLE: status.DATA_LOSS,
+  INTERNAL: status.INTERNAL,
+};
+
+/** The request fields that the client's options come from. Any other name is the same in snake case. */
+const requestFields: ReadonlyMap<string, string> = new Map([
+  ['expireInMs', 'ttl_ms'],
+  ['ttl', 'ttl_ms'],
+  ['maxStaleness', 'max_staleness_ms'],
+  ['sinceRevision', 'since_revision'],
+  ['fullScan', 'full_scan'],
+]);
+const optionNames = /\b(?:expireInMs|ttl|maxStaleness|sinceRevision|fullScan)\b(?: \(--full-scan\))?/g;
+
+const typePrefix = 'type.googleapis.com/google.rpc.';
+
+/** Converts an error to a status with google.rpc.ErrorInfo and, if a delay is known, google.rpc.RetryInfo. */
+export function toCallStatus(error: SkerryError, isWrite: boolean): StatusObject {
+  const isUnknown =
+    error.code === 'UNDETERMINED' || error.code === 'INTERNAL' || error.details['maybeApplied'] === true;
+  const mayBeApplied = isWrite && isUnknown;
+  const reason = mayBeApplied ? 'UNDETERMINED' : error.code;
+  const code = statusCodes[reason];
+  const inRequestTerms = (text: string): string => (reason === 'INVALID_ARGUMENT' ? renameOptions(text) : text);
+  const message = shorten(inRequestTerms(error.message));
+  const info: ErrorInfo = { reason, domain: 'skerry', metadata: {} };
+  const fields = { ...error.details, retryable: error.retryable && !mayBeApplied, mayBeApplied };
+  for (const [name, value] of Object.entries<unknown>(fields)) {
+    const isScalar = typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean';
+    if (!isScalar || name === 'kind' || name === 'maybeApplied') continue;
+    info.metadata[toSnakeCase(name)] = shorten(inRequestTerms(String(value)));
+  }
+  const details = [{ typeUrl: `${typePrefix}ErrorInfo`, value: encodeGenerated(ErrorInfo, info) }];
+  const { retryAfterMs } = error.details;
+  if (typeof retryAfterMs === 'number' && !mayBeApplied) {
+    const retryDelay = { seconds: Math.floor(retryAfterMs / 1000), nanos: Math.floor((retryAfterMs % 1000) * 1e6) };
+    details.push({ typeUrl: `${typePrefix}RetryInfo`, value: encodeGenerated(RetryInfo, { retryDelay }) });
+  }
+  const metadata = new Metadata();
+  metadata.set('grpc-status-details-bin', encodeGenerated(Status, { code, message, details }));
+  return { code, details: message, metadata };
+}
+
+function renameOptions(text: string): string {
+  return text.replace(optionNames, (found) => requestFields.get(found.split(' ')[0] ?? '') ?? found);
+}
+
+function toSnakeCase(name: string): string {
+  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}
+
+/** The conversion also replaces unpaired surrogates, which grpc-js cannot encode. */
+function shorten(text: string): string {
+  return Buffer.from(text).toString('utf8', 0, statusTextBytesMax);
+}

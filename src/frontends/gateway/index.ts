@@ -1,0 +1,18 @@
+/**
+ * The gRPC service that needs no routing (gateway.proto). Every store serves it on its main port, for all
+ * keys of all keyspaces.
+ *
+ *     any gRPC client ─▶ gateway.ts ─▶ gateway_call.ts ─▶ reads, writes, ─▶ KeyspaceClient ─▶ all shards
+ *                        (handlers)    (caller, deadline)  feeds, lock_stream  (keyspace_pool.ts)
+ *
+ * The calls of all users share one client for each keyspace, which has the store's identity. The gateway
+ * therefore authorizes each call itself, by the rules of store/access/key_authorization.ts. Quotas and rate
+ * limits belong to keyspaces, so the shard leaders apply them as for any other client.
+ *
+ * The gateway keeps no state that a caller would miss at another store. Idempotency records and locks are
+ * entries of the keyspace, and page tokens and cursors are self-contained. See docs/grpc.md for the user
+ * guide.
+ */
+export { Gateway } from './gateway.js';
+export type { GatewayOptions } from './gateway_call.js';
+export type { ConnectOptions } from '../../client/core/connect_options.js';

@@ -1,0 +1,48 @@
+import type { UserKeyRange } from '../../client/core/arguments.js';
+import { invalidArgument, type SkerryError } from '../../client/errors.js';
+import { type Entry, KeyRange } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import { lockTag } from '../../net/wire/client_rows.js';
+import { asBuffer } from '../../net/wire/generated_messages.js';
+import type { DecodedRow } from '../../net/wire/row_codec.js';
+import type { GatewayCall } from './gateway_call.js';
+
+/** Whether a key belongs to a lock, a queue or another record that users do not write themselves. */
+export function isReserved(key: Uint8Array): boolean {
+  return (key[0] ?? 0) >= lockTag;
+}
+
+export function reservedKeyError(field: string): SkerryError {
+  const message =
+    'keys that begin with a byte from 0xfa to 0xff are reserved for locks and queues: ' +
+    'begin binary keys with 0xf8, as the clients do, or set reserved_keys';
+  return invalidArgument(field, 'KEY_RESERVED', message);
+}
+
+/** A range of a request, in the terms of the client. */
+export interface RequestedRange {
+  readonly range: UserKeyRange;
+  /** True if the range contains reserved keys, which must be omitted from the results. */
+  readonly needsFilter: boolean;
+}
+
+/** Converts a range, and requires that the caller may read it. @throws SkerryError */
+export function selectRange(
+  call: GatewayCall,
+  isOrdered: boolean,
+  { range = KeyRange.create(), reservedKeys }: { readonly range: KeyRange | undefined; readonly reservedKeys: boolean },
+): RequestedRange {
+  const [prefix, start, end] = [asBuffer(range.prefix), asBuffer(range.start), asBuffer(range.end)];
+  if (!reservedKeys && (isReserved(prefix) || isReserved(start))) throw reservedKeyError('range');
+  call.require('read', (read) => (prefix.length > 0 && read.has(prefix)) || read.hasRange(start, end));
+  const reachesReserved = !reservedKeys && prefix.length === 0 && (end.length === 0 || isReserved(end));
+  // A hash keyspace supports no bounds.
+  const bound = reachesReserved && isOrdered ? Buffer.of(lockTag) : end;
+  return {
+    range: { prefix, start, end: bound.length === 0 ? undefined : bound, fullScan: range.fullScan },
+    needsFilter: reachesReserved && !isOrdered,
+  };
+}
+
+export function toEntry(key: Buffer, { value, tag, revision, expiresAtMs }: DecodedRow): Entry {
+  return { key, value, tag, revision, expiresAtMs };
+}

@@ -1,0 +1,113 @@
+import type { Readable } from 'node:stream';
+import { invalidArgument, SkerryError } from '../../client/errors.js';
+import { revisionNumber } from '../../client/kv/entry.js';
+import { timeoutMsMax } from '../../client/limits.js';
+import { type Lock, resumeLock, takeLock } from '../../client/recipes/locks/lock.js';
+import type { AcquireLock, LockRequest, LockResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import { revisionText } from '../../net/wire/row_codec.js';
+import type { GatewayCall } from './gateway_call.js';
+import { decodeLockName } from './write_plan.js';
+
+/**
+ * Holds a lock for as long as its stream is open.
+ *
+ * A store cannot tell a cancelled stream from a broken one, whose caller may still be working. After it has
+ * promised in a confirmation that the lock stays valid, it therefore releases the lock only on request.
+ * Otherwise it leaves the lock to expire, which also lets the caller resume it at another store.
+ */
+export async function* holdLock(call: GatewayCall, stream: Readable): AsyncGenerator<LockResponse, void> {
+  // A caller that has not been authenticated must not be able to make the store read a message.
+  call.authorize();
+  const first = await readRequest(call, stream);
+  if (first?.$case !== 'acquire') throw invalidArgument('request', 'OUT_OF_ORDER', 'the first request must be acquire');
+  const lock = await acquire(call, first.value);
+  const token = revisionNumber(lock.token);
+  let isPromised = first.value.resumeToken !== 0;
+  const lose = (): void => call.abort(lostError((lock.signal.reason as Error).message));
+  lock.signal.addEventListener('abort', lose);
+  try {
+    if (lock.signal.aborted) lose();
+    yield { token, validForMs: 0 };
+    for (;;) {
+      const request = (await readRequest(call, stream)) ?? (await untilAborted(call.signal));
+      if (request.value !== true) {
+        throw invalidArgument('request', 'OUT_OF_ORDER', 'only confirm or release can follow acquire');
+      }
+      isPromised = request.$case === 'confirm';
+      if (!isPromised) return;
+      yield { token, validForMs: Math.floor(lock.lease.remainingMs) };
+    }
+  } finally {
+    lock.signal.removeEventListener('abort', lose);
+    if (isPromised) lock.lease.abandon();
+    else await lock.release();
+  }
+}
+
+async function acquire(call: GatewayCall, request: AcquireLock): Promise<Lock> {
+  const scope = await call.open(request.keyspace);
+  const name = decodeLockName(request.name);
+  const keys = [scope.keys.locks.encode(name)];
+  call.requireKeys('write', keys);
+  call.requireKeys('read', keys);
+  const ttl = request.ttlMs === 0 ? undefined : request.ttlMs;
+  if (request.resumeToken !== 0) {
+    const held = { name, token: revisionText(request.resumeToken) };
+    const resumed = await resumeLock(scope, held, { ttl, ...call.operationOptions() });
+    if (resumed === null) throw lostError('the lock no longer has this token');
+    return resumed;
+  }
+  const waitMs = Math.min(request.waitTimeoutMs === 0 ? Infinity : request.waitTimeoutMs, call.leftMs());
+  const lock = await takeLock(scope, name, {
+    ttl,
+    value: parseValue(request.valueJson),
+    wait: !request.noWait,
+    timeoutMs: waitMs > timeoutMsMax ? undefined : waitMs,
+    signal: call.signal,
+  });
+  if (lock !== null) return lock;
+  const message = 'another caller holds the lock or is waiting for it: try again later, or omit no_wait';
+  throw new SkerryError('ABORTED', message, { retryable: true, details: { reason: 'LOCK_HELD' } });
+}
+
+function parseValue(json: string): unknown {
+  try {
+    return json === '' ? undefined : JSON.parse(json);
+  } catch {
+    throw invalidArgument(
+      'value_json',
+      'MALFORMED',
+      'value_json must be JSON text, such as "worker 7" with the quotes',
+    );
+  }
+}
+
+function lostError(cause: string): SkerryError {
+  return new SkerryError('ABORTED', `${cause}: stop the work that it protects`, { details: { reason: 'LOCK_LOST' } });
+}
+
+/** Returns the next request, or null if the caller has closed its side. Later requests stay unread. */
+function readRequest({ signal }: GatewayCall, stream: Readable): Promise<NonNullable<LockRequest['request']> | null> {
+  return new Promise((resolve, reject) => {
+    const poll = (): void => {
+      const message = signal.aborted ? null : (stream.read() as LockRequest | null);
+      if (message === null && !signal.aborted && !stream.readableEnded) return;
+      stream.off('readable', poll).off('end', poll);
+      signal.removeEventListener('abort', poll);
+      if (signal.aborted) reject(signal.reason as Error);
+      else if (message === null) resolve(null);
+      else if (message.request !== undefined) resolve(message.request);
+      else reject(invalidArgument('request', 'UNKNOWN_VALUE', 'a request needs acquire, confirm or release'));
+    };
+    stream.on('readable', poll).on('end', poll);
+    signal.addEventListener('abort', poll);
+    poll();
+  });
+}
+
+function untilAborted(signal: AbortSignal): Promise<never> {
+  return new Promise((_, reject) => {
+    signal.throwIfAborted();
+    signal.addEventListener('abort', () => reject(signal.reason as Error));
+  });
+}

@@ -1,0 +1,61 @@
+import { must } from '../../base/assert.js';
+import { codecs } from '../../client/kv/codecs.js';
+import { toMapKey } from '../../model/encoded_key.js';
+import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type { GatewayCall } from './gateway_call.js';
+import { writeOnce } from './idempotency.js';
+import { planWrite, toRejection } from './write_plan.js';
+
+export async function write(call: GatewayCall, request: wire.WriteRequest): Promise<wire.WriteResponse> {
+  const { client } = await call.open(request.keyspace);
+  const plan = planWrite(request);
+  const { checks, mutations } = plan;
+  call.requireKeys('write', mutations.map(toKey));
+  // The response has the new value of a counter.
+  call.requireKeys('read', [...checks, ...mutations.filter(({ type }) => type === 'fold')].map(toKey));
+  if (request.idempotencyKey !== '') return writeOnce(call, client, request, plan);
+  // A report makes the store read each entry.
+  const report = mutations.some(({ type }) => type !== 'set');
+  const outcome = await client.write({ checks, mutations, report }, call.operationOptions());
+  if (!outcome.ok) {
+    const conflicts = new Set(outcome.conflicts.map(toMapKey));
+    const failed = checks.flatMap(({ key }, at) => (conflicts.has(toMapKey(key)) ? at : []));
+    return toRejection(request, failed);
+  }
+  const results = mutations.map(({ type }, at) => {
+    if (type === 'set') return { found: false, counter: '0' };
+    const { found, counter } = must(outcome.findings[at], 'the result of each mutation');
+    return { found, counter: type === 'fold' ? String(codecs.counter.decode(counter)) : '0' };
+  });
+  return { applied: true, revision: outcome.revision, failedChecks: [], lostLocks: [], results };
+}
+
+export function put(call: GatewayCall, request: wire.PutRequest): Promise<wire.PutResponse> {
+  const { value, tag, ttlMs } = request;
+  return writeKey(call, request, { op: { $case: 'put', value }, tag, ttlMs });
+}
+
+export function deleteKey(call: GatewayCall, request: wire.DeleteRequest): Promise<wire.DeleteResponse> {
+  return writeKey(call, request, { op: { $case: 'delete', value: true } });
+}
+
+export async function increment(call: GatewayCall, request: wire.IncrementRequest): Promise<wire.IncrementResponse> {
+  const { by = '1', ttlMs, keepExpiry } = request;
+  const result = await writeKey(call, request, { op: { $case: 'increment', value: by }, ttlMs, keepExpiry });
+  return { revision: result.revision, value: result.counter };
+}
+
+async function writeKey(
+  call: GatewayCall,
+  { keyspace, key, idempotencyKey, reservedKeys }: wire.DeleteRequest,
+  change: Pick<wire.Mutation, 'op'> & Partial<wire.Mutation>,
+): Promise<wire.MutationResult & { readonly revision: number }> {
+  const mutations = [{ key, tag: 0, ttlMs: 0, keepExpiry: false, ...change }];
+  const request = { keyspace, checks: [], holding: [], mutations, idempotencyKey, reservedKeys };
+  const { revision, results } = await write(call, request);
+  return { revision, ...must(results[0], 'a write without checks is applied') };
+}
+
+function toKey({ key }: { readonly key: Buffer }): Buffer {
+  return key;
+}

@@ -1,0 +1,95 @@
+import t from 'tap';
+import { Permissions } from '../../../src/access/permissions.js';
+import { hashToken } from '../../../src/access/token.js';
+import { KeyCodec } from '../../../src/client/kv/key_codec.js';
+import { unauthenticated } from '../../../src/model/wire_errors.js';
+import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { startCluster } from '../../../src/testing/index.js';
+import { assertRejects } from '../../support/assertions.js';
+import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
+import { bytes, Caller, gatewayFor, incrementOf, putOf } from './support.js';
+
+const cluster = await startCluster({ stores: 1 });
+t.teardown(() => cluster.stop());
+await createUnreplicatedKeyspace(cluster, 'hashed', { shards: 2 });
+const kv = await cluster.connect();
+const hashed = await cluster.connect({ keyspace: 'hashed' });
+
+const grants = (permission: Permission, prefix: string) =>
+  [kv, hashed].flatMap(({ raw: { keyspaceId } }) =>
+    KeyCodec.grantPrefixes(prefix).map((encoded) => ({ permission, keyspaceId, prefix: encoded })),
+  );
+const users = new Map(
+  Object.entries({
+    owner: [...grants(Permission.READ, 'own/'), ...grants(Permission.WRITE, 'own/')],
+    reader: grants(Permission.READ, 'own/'),
+    writer: grants(Permission.WRITE, 'own/'),
+  }).map(([name, granted], at) => [name, new Permissions({ name, number: at + 1 }, granted)]),
+);
+const { address } = await gatewayFor(t, cluster, {
+  admit: ({ tokenHash }) => {
+    const permissions = [...users].find(([token]) => tokenHash?.equals(hashToken(token)))?.[1];
+    return permissions === undefined ? { error: unauthenticated('TOKEN_UNKNOWN') } : { permissions };
+  },
+});
+const as = (token: string): Caller => new Caller(t, address, { token });
+const [owner, reader, writer] = [as('owner'), as('reader'), as('writer')];
+const denied = (grant: string): object => ({
+  status: 'PERMISSION_DENIED',
+  info: { grant },
+  message: /skerry role set/,
+});
+
+t.test('every call needs a known caller', async (t) => {
+  for (const caller of [as('unknown'), new Caller(t, address)]) {
+    const calls = [
+      ...[() => caller.get('k'), () => caller.put('k', 'v'), () => caller.delete('k'), () => caller.increment('k')],
+      ...[() => caller.range(), () => caller.write({}), () => caller.watch({ range: {} }).next()],
+      ...[() => caller.changes().next(), () => caller.lock().next()],
+    ];
+    for (const call of calls) await assertRejects(t, call, { status: 'UNAUTHENTICATED' });
+  }
+});
+
+t.test('every call needs the grants that it would need at a store', async (t) => {
+  const own = { prefix: bytes('own/') };
+  await writer.put('own/a', 'v', { idempotencyKey: 'put' });
+  await assertRejects(t, reader.put('own/a', 'v', { idempotencyKey: 'put' }), denied('write'));
+  await assertRejects(t, reader.delete('own/a'), denied('write'));
+  await assertRejects(t, writer.get('own/a'), denied('read'));
+  await assertRejects(t, writer.increment('own/count'), denied('read'));
+  await assertRejects(t, owner.get('other'), denied('read'));
+  await assertRejects(t, owner.write({ mutations: [putOf('own/b', 'v'), incrementOf('other')] }), denied('write'));
+  await assertRejects(t, owner.write({ checks: [{ key: bytes('other') }] }), denied('read'));
+  await assertRejects(t, owner.write({ holding: [{ name: bytes('other'), token: 1 }] }), denied('read'));
+  t.strictSame(await reader.pages({ range: own }), [['own/a']]);
+  t.strictSame(await reader.pages({ range: { start: bytes('own/'), end: bytes('own/z') } }), [['own/a']]);
+  t.strictSame(await reader.pages({ keyspace: 'hashed', range: { ...own, fullScan: true } }), [[]]);
+  for (const range of [{}, { prefix: bytes('own') }, { start: bytes('own/') }, { end: bytes('own/z') }]) {
+    await assertRejects(t, reader.range({ range }), denied('read'));
+    await assertRejects(t, reader.watch({ range }).next(), denied('read'));
+    await assertRejects(t, reader.changes({ range }).next(), denied('read'));
+  }
+  await assertRejects(t, reader.watch({ keys: [bytes('own/a'), bytes('other')] }).next(), denied('read'));
+  await assertRejects(t, reader.lock('own/job').next(), denied('write'));
+  await assertRejects(t, owner.lock('other').next(), denied('write'));
+  await assertRejects(t, owner.get('own/a', { keyspace: 'missing' }), denied('read'));
+});
+
+t.test('each user has its own idempotency keys', async (t) => {
+  await owner.put('own/a', 'by the owner', { idempotencyKey: 'same' });
+  await writer.put('own/a', 'by the writer', { idempotencyKey: 'same' });
+  t.equal(String(await kv.raw.get('own/a')), 'by the writer');
+});
+
+t.test('a revoked user receives no further change, and loses its idle streams', async (t) => {
+  const watch = reader.watch({ keys: [bytes('own/watched')] });
+  const lock = owner.lock('own/job');
+  await Promise.all([watch.next(), lock.next()]);
+  users.delete('reader');
+  await kv.set('own/watched', 'secret');
+  await assertRejects(t, watch.next(), { status: 'UNAUTHENTICATED' });
+  users.set('owner', new Permissions({ name: 'owner', number: 1 }, []));
+  await assertRejects(t, lock.next(), denied('write'));
+  t.equal((await kv.locks.get('own/job')).value, null);
+});
