@@ -26,7 +26,7 @@ placement:
 store:
   # The number of store pods. It must be at least the number of replicas per shard.
   replicas: 3
-  # The stores in each pod, which share its volume. Request two cores and 2 GiB of memory for each.
+  # The stores in each pod, which share its volume. docs/planning.md says what each needs.
   processes: 1
   storage: { size: 50Gi, className: '' }
   resources: { requests: { cpu: '1', memory: 2Gi } }

@@ -8,7 +8,7 @@
  *   node_runtime.ts and real_time.ts, which implement the clock that is injected elsewhere.
  *
  * Assertions stay enabled in production. A violated invariant terminates the process, because a store that
- * continued could lose an acknowledged write (see docs/design.md).
+ * continued could lose an acknowledged write (see docs/internals/design.md).
  */
 
 /** A violated invariant. Only the outermost handler catches it, and terminates the process. */

@@ -1,8 +1,8 @@
 /**
- * The hook through which servers support the client of release 45cd09f, which reads wire version 1 and does
- * not announce it.
+ * The hook through which servers support the client of the preview of 0.1.0, which reads wire version 1 and
+ * does not announce it.
  *
- * That client sends the same bytes to a store as the client of 4643a14e, which reads version 2. They differ
+ * That client sends the same bytes to a store as the client of 0.1.0, which reads version 2. They differ
  * only in how they connect to placement:
  *
  *   1. labelCall() recognizes the connection, and adds the header that the client would have sent.

@@ -1,5 +1,5 @@
 /**
- * The hook through which servers and salvage recognize directory format 1, which release 45cd09f wrote.
+ * The hook through which servers and salvage recognize directory format 1, which the preview of 0.1.0 wrote.
  * Servers reject such a directory, and salvage reads it through migration.ts.
  */
 import { z } from 'zod';
@@ -19,7 +19,7 @@ export function needsMigration(kind: 'store' | 'placement', identity: unknown): 
 export function describeMigrationNeeded(directory: string): string {
   const remedy = 'stop all servers, run `skerry store salvage DIR... --to BACKUP` on their data directories';
   return (
-    `data directory ${directory} was written by the release 45cd09f: ` +
+    `data directory ${directory} was written by a release before 0.1.0: ` +
     `${remedy}, and restore the backup into a new cluster (docs/upgrading.md)`
   );
 }

@@ -1,6 +1,6 @@
 /**
- * The hook through which salvage reads directory format 1, which release 45cd09f wrote. format1/ has what
- * differs from the current format. No server imports this file.
+ * The hook through which salvage reads directory format 1, which the preview of 0.1.0 wrote. format1/ has
+ * what differs from the current format. No server imports this file.
  */
 import type { DirectoryFormat } from '../tools/salvage/directory_format.js';
 import { format1LogVersion, format1SegmentSeed } from './format1/codec.js';

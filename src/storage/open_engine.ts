@@ -72,7 +72,7 @@ export async function selectBinding(
     if (mayFallBack && (await loadsDevBinding())) return null;
     const message =
       required === undefined
-        ? `${cause.message} docs/platforms.md lists the platforms, and describes an engine for development on others.`
+        ? `${cause.message} docs/planning.md lists the platforms, and describes an engine for development on others.`
         : `${belongs}: ${cause.message} Otherwise, ${replace}.`;
     throw new EngineError('unsupported', message, { cause });
   }

@@ -9,8 +9,8 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 
 /**
  * A write run is several writes of one session to the same keys, sent as one operation
- * (docs/protocol.md). Each becomes an ordinary command with its own sequence and revision, so the log needs
- * no new format. src/net/wire/write_run_rules.ts explains why none of them can overtake another.
+ * (docs/internals/protocol.md). Each becomes an ordinary command with its own sequence and revision, so the
+ * log needs no new format. src/net/wire/write_run_rules.ts explains why none of them can overtake another.
  */
 
 /**

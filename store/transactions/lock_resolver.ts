@@ -43,8 +43,9 @@ interface LockResolverOptions extends Pick<
 
 /**
  * Resolves the locks and commit records that a crashed coordinator left behind. It gets the transaction's
- * status from the primary shard, then commits or rolls back the locks in the order of docs/protocol.md. It
- * runs when a request hits an old lock, and in the background (lock_sweeper.ts), which retries failures.
+ * status from the primary shard, then commits or rolls back the locks in the order of
+ * docs/internals/protocol.md. It runs when a request hits an old lock, and in the background
+ * (lock_sweeper.ts), which retries failures.
  */
 export class LockResolver {
   readonly #options: LockResolverOptions;

@@ -54,7 +54,7 @@ const noWaiters: readonly (() => void)[] = [];
 
 /**
  * The two-phase commit state of one shard: the locks of unfinished transactions, and the commit records of
- * those for which it is the primary shard. docs/protocol.md describes the order of the steps.
+ * those for which it is the primary shard. docs/internals/protocol.md describes the order of the steps.
  *
  * The table is part of the replicated state. Each key with locks or records has a separate row in the engine
  * (KeyLocks, src/storage/keys.ts), so a split moves no rows. The table mirrors these rows in memory. It is

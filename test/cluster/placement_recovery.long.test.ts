@@ -22,7 +22,7 @@ import { changeShard, clusterFor, eventually, shardId, storesOf } from './suppor
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(900_000);
 
-const manual = readFileSync(join(packageRoot, 'docs/disaster_recovery.md'), 'utf8');
+const manual = readFileSync(join(packageRoot, 'docs/recovery.md'), 'utf8');
 const cluster = await clusterFor(t, { tls: true, placements: 3, stores: 4 });
 const { dataDir, certificates, placementAddresses: addresses } = cluster;
 const ca = certificatePaths(certificates, 'ca').cert;

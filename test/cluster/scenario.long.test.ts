@@ -24,8 +24,8 @@ import {
 
 /*
  * The schedule of faults and administrative changes for one cluster of real processes. The checkers in
- * scenario/ run throughout, and each asserts its guarantee after every phase. docs/testing.md describes the
- * variables KILLS, MINUTES and SHARDS, which make a run larger.
+ * scenario/ run throughout, and each asserts its guarantee after every phase. docs/internals/testing.md
+ * describes the variables KILLS, MINUTES and SHARDS, which make a run larger.
  */
 
 // The timeout only detects hangs. It is generous because the machine may be busy.

@@ -122,7 +122,10 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   await t.test('the current servers reject its directories and name the command', async (t) => {
     root = packageRoot;
     for (const server of servers.slice(-2)) {
-      await t.rejects(server.start(), /ended with code [1-9][^]*written by the release 45cd09f.*skerry store salvage/);
+      await t.rejects(
+        server.start(),
+        /ended with code [1-9][^]*written by a release before 0\.1\.0.*skerry store salvage/,
+      );
     }
   });
 

@@ -11,8 +11,8 @@ export interface Mutant {
   /** A unique kebab-case name that describes what the faulty code does. */
   readonly name: string;
   /**
-   * What it violates: an invariant of docs/invariants.md, a section of the paper or thesis, or a safeguard
-   * against a known Raft bug.
+   * What it violates: an invariant of docs/internals/invariants.md, a section of the paper or thesis, or a
+   * safeguard against a known Raft bug.
    */
   readonly breaks: string;
   readonly edits: readonly Edit[];

@@ -47,7 +47,7 @@ t.test('an unknown format version or a corrupt identity is rejected with advice'
     writeFileSync(join(path, 'identity'), JSON.stringify({ ...identity, formatVersion }));
     const message =
       formatVersion === 1
-        ? /written by the release 45cd09f.*skerry store salvage/
+        ? /written by a release before 0\.1\.0.*skerry store salvage/
         : /format version 9; this program reads version 2: use the version/;
     assertThrows(t, () => StoreDirectory.open(path), { message });
   }

@@ -49,7 +49,7 @@ func isRetryable(r response) bool {
 
 var hashTag = regexp.MustCompile(`^[^{]*\{([^}]+)\}`)
 
-// encodeKey returns the key by which shards are divided (docs/protocol.md, "Keys").
+// encodeKey returns the key by which shards are divided (docs/internals/protocol.md, "Keys").
 func encodeKey(partitioning pb.Partitioning, key []byte) []byte {
 	if partitioning != pb.Partitioning_PARTITIONING_HASH {
 		return key

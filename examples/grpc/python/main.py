@@ -27,7 +27,7 @@ def check(response):
 
 
 def encode_key(partitioning, key):
-    """Returns the key by which shards are divided (docs/protocol.md, "Keys")."""
+    """Returns the key by which shards are divided (docs/internals/protocol.md, "Keys")."""
     if partitioning != meta_pb2.PARTITIONING_HASH:
         return key
     tag = re.match(rb"[^{]*\{([^}]+)\}", key)

@@ -6,7 +6,7 @@ import { codecs, type Key, type Kv, type Revision } from '../index.js';
  * calls. For atomicity and expiry it relies on the store's atomic writes, counters and TTLs.
  *
  * Only abstract-level, express-session and rate-limiter-flexible are imported at run time, by the adapters
- * that extend their classes. docs/adapters.md is the user documentation.
+ * that extend their classes. docs/integrations.md is the user documentation.
  */
 
 /** Stores text and bytes unencoded, so that the CLI can show them. Other values use the Kv's codec. */

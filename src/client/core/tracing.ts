@@ -23,7 +23,7 @@ export type TracedOperationName =
   | 'atomic'
   | 'transaction';
 
-/** The message of all events of one operation, including its retries. See docs/tracing.md. */
+/** The message of all events of one operation, including its retries. See docs/integrations.md. */
 export interface TracedOperation {
   readonly operation: TracedOperationName;
   readonly keyspace: string;

@@ -40,7 +40,7 @@ export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): bo
 }
 
 /**
- * The order-preserving key encoding, which docs/protocol.md defines and clients/vectors.json tests.
+ * The order-preserving key encoding, which docs/internals/protocol.md defines and clients/vectors.json tests.
  *
  * The order of the types follows existing tuple encodings, and the escaping of zero bytes follows
  * FoundationDB. Numbers are encoded differently, because in FoundationDB's encoding 1.5 sorts after 2 and 2n

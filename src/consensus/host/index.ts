@@ -4,9 +4,9 @@
  * A host runs one replica (a Peer) of each of its groups. Each group's core (src/consensus/raft) is a pure
  * state machine that consumes messages and returns work to do. The host does that work for all groups
  * together in a turn, which is one pass of its loop. Shared costs such as syncs and network writes are
- * therefore paid once per turn, not once per group (docs/design.md, "Many groups"; INV-60). Heartbeats are
- * coalesced in the same way: a host heartbeat is one message that carries the heartbeats of all groups from
- * one host to another.
+ * therefore paid once per turn, not once per group (docs/internals/design.md, "Many groups"; INV-60).
+ * Heartbeats are coalesced in the same way: a host heartbeat is one message that carries the heartbeats of
+ * all groups from one host to another.
  *
  *      transport          callers               ticker           log and engine
  *          │ messages,       │ propose,            │ one timer,       │ synced,

@@ -47,8 +47,8 @@
  *
  * ## Invariants
  *
- * docs/invariants.md lists INV-1 to INV-16 and the code that enforces them. The parts that a single replica
- * can check are asserted in production.
+ * docs/internals/invariants.md lists INV-1 to INV-16 and the code that enforces them. The parts that a single
+ * replica can check are asserted in production.
  *
  * ## Safeguards against known Raft bugs
  *

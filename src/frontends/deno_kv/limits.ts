@@ -31,7 +31,7 @@ export const backoffsDefault: readonly number[] = [100, 1_000, 5_000, 30_000, 60
 export const handledMessagesMax = 100;
 /** A message is redelivered this long after its lease was last renewed. */
 export const messageLeaseMs = 15_000;
-/** The keys that notify listeners of new messages. Listeners of release 4643a14e watch exactly these. */
+/** The keys that notify listeners of new messages. Listeners of release 0.1.0 watch exactly these. */
 export const denoNotificationKeys = 16;
 
 /** The size of an HTTP request, which is enough for the largest write with its framing. */

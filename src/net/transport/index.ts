@@ -35,8 +35,9 @@
  *       ◀───────────────────────────── hello ──   up
  *       ── envelope ──▶        ◀── envelope ──    any time, in both directions
  *
- * The transport does not use gRPC, because HTTP/2 costs at least twice the CPU time (docs/design.md). It
- * therefore implements framing, keepalives (tcp_stream.ts) and rejection reasons itself.
+ * The transport does not use gRPC, because HTTP/2 costs at least twice the CPU time
+ * (docs/internals/design.md). It therefore implements framing, keepalives (tcp_stream.ts) and rejection
+ * reasons itself.
  *
  * ## Invariants
  *

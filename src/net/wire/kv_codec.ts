@@ -57,7 +57,7 @@ export interface WireOp {
   readonly kind: OpKind;
   /** A view of the encoded WriteCommand, key, KeyList, ScanOp, WatchMore or CopyOp, depending on `kind`. */
   readonly body: Buffer;
-  /** The WriteCommands that follow `body` in a write run (docs/protocol.md). */
+  /** The WriteCommands that follow `body` in a write run (docs/internals/protocol.md). */
   readonly followingWrites?: readonly Buffer[] | undefined;
   /** The staleness that a follower read tolerates. Zero is the same as none. */
   readonly maxStalenessMs?: number | undefined;

@@ -2,7 +2,7 @@ import type { Mutation } from './mutation_codec.js';
 import type { WriteCommand } from './write_codec.js';
 
 /**
- * Which writes may form a write run (docs/protocol.md). Clients and stores apply the same rules.
+ * Which writes may form a write run (docs/internals/protocol.md). Clients and stores apply the same rules.
  *
  * The writes of a run are adjacent in one Raft entry, and no write may overtake one that has to be sent
  * again. The rules therefore ensure that a lock or a split that stops one write stops all later ones: all

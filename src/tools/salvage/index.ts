@@ -1,6 +1,6 @@
 /**
  * Salvage reads the data directories of stopped servers and writes an ordinary backup. It needs no running
- * server and never changes the directories. docs/salvage.md is the user documentation.
+ * server and never changes the directories. docs/recovery.md is the user documentation.
  *
  *     identify the directories                      source_directory.ts
  *     open a copy of each engine, and each log      engine_copy.ts, stopped_log.ts

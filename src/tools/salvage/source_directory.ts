@@ -102,7 +102,7 @@ function parseFile<T>(path: string, schema: z.ZodType<T>): T {
   } catch {
     throw new SalvageError(
       'UNREADABLE',
-      `${path} is corrupt: repair it as docs/salvage.md shows, or omit the directory`,
+      `${path} is corrupt: repair it as docs/recovery.md shows, or omit the directory`,
     );
   }
 }

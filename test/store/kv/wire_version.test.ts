@@ -18,7 +18,7 @@ const row = Buffer.concat([encodeRowHeader(1, 5, 0), value]);
 const expiringRow = Buffer.concat([encodeRowHeader(1, 5, 9), value]);
 const span = { startKey: key, endKey: key, limit: 0, reverse: false, keysOnly: false, prefix: key };
 const get = { $case: 'get', value: key } as const;
-/** The alias that placement gives to a version 1 client (docs/protocol.md). */
+/** The alias that placement gives to a version 1 client (docs/internals/protocol.md). */
 const version1Alias = (id: number): number => id + 2 ** 52;
 const version1 = { clusterId: version1Alias(clusterId) };
 

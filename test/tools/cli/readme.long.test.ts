@@ -32,7 +32,7 @@ t.test('the examples in the documentation', async (t) => {
   const here = (text: string): string => text.replaceAll(`127.0.0.1:${placementPort}`, cluster.placement);
 
   const programs = new Map(
-    ['README.md', 'docs/client.md', 'docs/adapters.md', 'docs/guide.md'].map((page, i) => [
+    ['README.md', 'docs/client.md', 'docs/integrations.md', 'docs/guide.md'].map((page, i) => [
       page,
       [`${i}.mts`, `${i}.mjs`] as const,
     ]),

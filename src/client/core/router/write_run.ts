@@ -15,7 +15,7 @@ import type { SessionWrites } from './session_writes.js';
 /**
  * A write run batches the writes that are queued behind a write to the same keys, and sends them with one
  * attempt of that write. Otherwise each would need its own Raft round. The store applies each with its own
- * sequence number, and returns its own revision and result (docs/protocol.md, "Write runs").
+ * sequence number, and returns its own revision and result (docs/internals/protocol.md, "Write runs").
  *
  * The batched writes keep their queue positions, deadlines and signals. Any that the attempt does not
  * complete are sent later, like other queued writes.

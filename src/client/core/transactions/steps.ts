@@ -20,7 +20,7 @@ import { RepeatableOperation } from '../router/repeatable_operations.js';
 import type { KeySpan } from '../../../model/encoded_key.js';
 import { statusFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 
-/** The steps of two-phase commit, as router operations. docs/protocol.md describes their order. */
+/** The steps of two-phase commit, as router operations. docs/internals/protocol.md describes their order. */
 
 /** The part of the client that a transaction uses. */
 export interface TransactionPort {

@@ -6,7 +6,8 @@ import type { Replica } from '../replica/replica.js';
 import type { PeerParts } from '../replica/peer_parts.js';
 
 /**
- * Decides whether one replica hibernates, that is, stops ticking (docs/design.md, "Many groups"; INV-64).
+ * Decides whether one replica hibernates, that is, stops ticking (docs/internals/design.md, "Many groups";
+ * INV-64).
  *
  * A group enters hibernation in three steps:
  *

@@ -9,8 +9,8 @@ import type { MultiRaftOptions } from '../options.js';
 export const leaseMarginPercent = 10;
 
 /**
- * The clock for all leader leases of a host (docs/design.md, "Leases"; INV-15). A voter that hears from a
- * leader promises not to vote for a fixed time, and the leader's lease ends before that promise does:
+ * The clock for all leader leases of a host (docs/internals/design.md, "Leases"; INV-15). A voter that hears
+ * from a leader promises not to vote for a fixed time, and the leader's lease ends before that promise does:
  *
  *     leader   ├─ round stamped, sent ──────────── lease ──────────────────┤← margin →
  *     voter             ├─ heard, stamped ────────────── promise ────────────────────┤ may vote

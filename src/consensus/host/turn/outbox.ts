@@ -16,10 +16,10 @@ interface HostHeartbeats {
  * Sends the messages of all groups: heartbeats in host heartbeats, and everything else in this turn's frame
  * (INV-60).
  *
- * A host heartbeat coalesces the heartbeats of all groups for one host (docs/design.md, "Many groups"). Every
- * connected host gets one host heartbeat per interval, regardless of the number of groups (INV-61). Ordinary
- * heartbeats wait for the next host heartbeat. Read rounds and heartbeat responses are sent at the end of the
- * turn, in at most one frame per host.
+ * A host heartbeat coalesces the heartbeats of all groups for one host (docs/internals/design.md, "Many
+ * groups"). Every connected host gets one host heartbeat per interval, regardless of the number of groups
+ * (INV-61). Ordinary heartbeats wait for the next host heartbeat. Read rounds and heartbeat responses are
+ * sent at the end of the turn, in at most one frame per host.
  */
 export class Outbox {
   readonly #host: HostContext;

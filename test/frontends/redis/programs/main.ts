@@ -14,7 +14,7 @@ import { LoadBalancer } from './load_balancer.js';
 
 /**
  * Runs programs that were written for Redis against three store processes behind a load balancer.
- * docs/testing.md describes the options.
+ * docs/internals/testing.md describes the options.
  *
  * A program reads REDIS_URL, SCALE (a factor for its amount of work) and FAULT (`none` or `kill`). It prints
  * the line HALFWAY in the middle of its work, which is when a store is killed. It checks its own results, and

@@ -337,7 +337,7 @@ export interface WriteCommand {
   mirror?: Uint8Array | undefined;
 }
 
-/** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/protocol.md. */
+/** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/internals/protocol.md. */
 export interface TransactionStep {
   step:
     | { $case: 'prepare'; value: PrepareStep }
@@ -800,7 +800,7 @@ export interface BatchRequest {
   token?: string | undefined;
   /**
    * The highest wire version that the client reads. The first frame of a stream decides. 0: version 2, or
-   * version 1 if cluster_id is the alias for version 1 clients. See "Versions" in docs/protocol.md.
+   * version 1 if cluster_id is the alias for version 1 clients. See "Versions" in docs/internals/protocol.md.
    */
   wireVersion: number;
 }
@@ -832,7 +832,7 @@ export interface BatchOp {
     | { $case: 'history'; value: HistoryOp }
     | { $case: 'readSnapshot'; value: ReadSnapshotOp }
     | undefined;
-  /** With `write`: the later writes of a write run, each an encoded WriteCommand. See docs/protocol.md. */
+  /** With `write`: the later writes of a run, as encoded WriteCommands. See docs/internals/protocol.md. */
   followingWrites: Uint8Array[];
   /**
    * With CONSISTENCY_FOLLOWER: the replica may answer without its leader if it can prove that it has every
@@ -911,7 +911,7 @@ export interface BatchResult {
     | undefined;
 }
 
-/** RunResult answers a write run that contains more than plain sets and deletes. See docs/protocol.md. */
+/** RunResult answers a write run with more than plain sets and deletes. See docs/internals/protocol.md. */
 export interface RunResult {
   /**
    * An error or a WriteResult for each of the leading writes of the run, in order and without ids. This

@@ -2141,7 +2141,7 @@ export const SnapshotFrame: MessageFns<SnapshotFrame> = {
 
 /**
  * RaftTransport connects two stores or two placement members. The one with the lower id dials. The service
- * only describes the two kinds of streams between them, which use frames over TCP (docs/protocol.md), not
+ * only describes their two kinds of streams, which use frames over TCP (docs/internals/protocol.md), not
  * gRPC.
  */
 export type RaftTransportService = typeof RaftTransportService;
