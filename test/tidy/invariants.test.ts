@@ -33,8 +33,8 @@ t.test('every invariant has a number of its own, code and tests', async (t) => {
   t.equal(new Set(defined).size, defined.length);
   for (const section of sections) {
     t.match(section, /^INV-\d+\n/);
-    t.match(section, /^- Code: [^]*?\]\(/m, section.slice(0, 7));
-    t.match(section, /^- Tests: [^]*?\]\(/m, section.slice(0, 7));
+    t.match(section, /^- Code:\s[^]*?\]\(/m, section.slice(0, 7));
+    t.match(section, /^- Tests:\s[^]*?\]\(/m, section.slice(0, 7));
   }
 });
 
