@@ -1,0 +1,197 @@
+package skerry
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+)
+
+// batchStream carries the operations for one store. Those that arrive while it is sending share the next
+// message. It lasts as long as its connection.
+//
+// From submit until it completes an attempt, the stream owns the operation.
+type batchStream struct {
+	conn               *connection
+	clusterID, storeID uint64
+	wake               chan struct{}
+
+	mutex sync.Mutex
+	// queue has the operations that have not been sent, and sent has those that await a response.
+	queue    list.List
+	sent     map[uint64]*operation
+	lastID   uint64
+	isClosed bool
+}
+
+func newBatchStream(conn *connection, clusterID, storeID uint64) *batchStream {
+	s := &batchStream{conn: conn, clusterID: clusterID, storeID: storeID}
+	s.wake, s.sent = make(chan struct{}, 1), map[uint64]*operation{}
+	go s.receive()
+	go s.supervise()
+	return s
+}
+
+// attempt sends an operation and waits for the outcome. The result is nil if the operation has succeeded.
+func (s *batchStream) attempt(ctx context.Context, op *operation) *failure {
+	s.mutex.Lock()
+	if s.isClosed {
+		s.mutex.Unlock()
+		return &failure{kind: unreachable, message: context.Cause(s.conn.ctx).Error()}
+	}
+	op.queued = s.queue.PushBack(op)
+	isFirst := s.queue.Len() == 1
+	s.conn.calls.Add(1)
+	s.mutex.Unlock()
+	if isFirst {
+		s.wakeSender()
+	}
+	select {
+	case f := <-op.outcome:
+		return f
+	case <-ctx.Done():
+	}
+	s.mutex.Lock()
+	s.withdraw(op, "no response yet")
+	s.mutex.Unlock()
+	return <-op.outcome
+}
+
+func (s *batchStream) wakeSender() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// withdraw ends an attempt without a response, unless it has already ended. The caller holds the mutex.
+func (s *batchStream) withdraw(op *operation, reason string) {
+	if op.queued != nil {
+		s.complete(op, &failure{kind: unreachable, message: reason})
+	} else if op.id != 0 {
+		s.complete(op, &failure{kind: connectionLost, message: reason})
+	}
+}
+
+// complete returns an operation to its caller. The caller of complete holds the mutex.
+func (s *batchStream) complete(op *operation, f *failure) {
+	if op.queued != nil {
+		s.queue.Remove(op.queued)
+	} else {
+		if len(s.sent) == streamOpsMax {
+			s.wakeSender()
+		}
+		delete(s.sent, op.id)
+	}
+	op.queued, op.id = nil, 0
+	s.conn.calls.Add(-1)
+	op.outcome <- f
+}
+
+func (s *batchStream) send(stream grpc.ClientStream) {
+	for sizeHint := 0; ; {
+		select {
+		case <-s.conn.ctx.Done():
+			return
+		case <-s.wake:
+		}
+		runtime.Gosched() // The other runnable callers join this message.
+		for message := s.nextMessage(sizeHint); message != nil; message = s.nextMessage(sizeHint) {
+			sizeHint = min(len(message), batchBytesTarget)
+			// The receiver gets the reason for the failure, and closes the connection.
+			if stream.SendMsg(message) != nil {
+				return
+			}
+		}
+	}
+}
+
+// nextMessage encodes queued operations, or returns nil if none can be sent now.
+func (s *batchStream) nextMessage(sizeHint int) []byte {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	count := min(s.queue.Len(), streamOpsMax-len(s.sent), batchOpsMax)
+	if count == 0 {
+		return nil
+	}
+	now := time.Now()
+	message := appendRequestHeader(make([]byte, 0, sizeHint), s.clusterID, s.storeID)
+	for ; count > 0 && len(message) < batchBytesTarget; count-- {
+		op := s.queue.Remove(s.queue.Front()).(*operation)
+		s.lastID++
+		op.queued, op.id, op.sentAt = nil, s.lastID, now
+		s.sent[op.id] = op
+		message = appendOp(message, op, now)
+	}
+	return message
+}
+
+func (s *batchStream) receive() {
+	description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+	stream, err := s.conn.NewStream(s.conn.ctx, description, "/skerry.v1.Kv/Batch", rawMessages)
+	if err == nil {
+		go s.send(stream)
+	}
+	for deliver := s.deliver; err == nil; {
+		err = stream.RecvMsg(deliver)
+	}
+	s.conn.fail(errors.New(status.Convert(err).Message()))
+}
+
+func (s *batchStream) deliver(response []byte) error {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	return forEachResult(response, func(id uint64, result field) {
+		if op := s.sent[id]; op != nil {
+			s.complete(op, decodeResult(op, result))
+		}
+	})
+}
+
+// supervise ends the attempts that should wait no longer, so that an operation needs no timer of its own.
+func (s *batchStream) supervise() {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			now := time.Now()
+			s.forEach(false, func(op *operation) {
+				if now.After(op.deadline) {
+					s.withdraw(op, "no response yet")
+				} else if op.id != 0 && now.Sub(op.sentAt) >= strandedAfter && s.hasLostLeadership(op) {
+					s.complete(op, &failure{kind: undetermined, message: "it lost the leadership before it responded"})
+				}
+			})
+		case <-s.conn.ctx.Done():
+			reason := context.Cause(s.conn.ctx).Error()
+			s.forEach(true, func(op *operation) { s.withdraw(op, reason) })
+			return
+		}
+	}
+}
+
+func (s *batchStream) hasLostLeadership(op *operation) bool {
+	r := op.keyspace.find(op.sortKey)
+	return r != nil && r.leader != 0 && r.leader != s.storeID && (r.term > op.route.term || r.shardID != op.route.shardID)
+}
+
+// forEach visits all operations under the mutex. If closes is true, the stream accepts no further ones.
+func (s *batchStream) forEach(closes bool, visit func(*operation)) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.isClosed = closes
+	for _, op := range s.sent {
+		visit(op)
+	}
+	for element := s.queue.Front(); element != nil; {
+		op := element.Value.(*operation)
+		element = element.Next()
+		visit(op)
+	}
+}

@@ -1,0 +1,156 @@
+package skerry
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"sync/atomic"
+	"time"
+
+	"skerry/internal/pb/kvpb"
+)
+
+// keyspace keeps the routes of one keyspace current. If the keyspace is dropped and another one with its name
+// is created, the client replaces this object.
+type keyspace struct {
+	routeCache
+	id     uint32
+	isHash bool
+	client *Client
+	ctx    context.Context
+	close  context.CancelFunc
+	// lookups has sort keys whose routes are missing or suspect.
+	lookups chan []byte
+	// problem is the error of the latest lookup, or nil.
+	problem atomic.Pointer[Error]
+	// isDropped is set when a placement member has denied that the keyspace exists.
+	isDropped atomic.Bool
+}
+
+// openKeyspace finds the keyspace by its name. It returns known if that is still the one.
+func (c *Client) openKeyspace(ctx context.Context, known *keyspace) (*keyspace, *Error) {
+	var response kvpb.GetKeyspaceResponse
+	request := &kvpb.GetKeyspaceRequest{ClusterId: c.clusterID, Name: c.config.Keyspace}
+	if e := c.placement.call(ctx, "GetKeyspace", request, &response); e != nil {
+		return nil, e
+	}
+	id := response.GetKeyspace().GetKeyspaceId()
+	if known != nil && known.id == id {
+		// A member that is behind may deny a keyspace that was just created.
+		known.isDropped.Store(false)
+		return known, nil
+	}
+	k := &keyspace{routeCache: routeCache{session: &c.session}, id: id, client: c, lookups: make(chan []byte, queuedLookupsMax)}
+	k.isHash = response.GetKeyspace().GetPartitioning() == kvpb.Partitioning_PARTITIONING_HASH
+	if e := k.listRoutes(ctx, nil, initialRoutesMax); e != nil {
+		return nil, e
+	}
+	k.ctx, k.close = context.WithCancel(c.ctx)
+	if !c.keyspace.CompareAndSwap(known, k) {
+		k.close()
+		return c.keyspace.Load(), nil
+	}
+	if known != nil {
+		known.close()
+	}
+	go k.watchRoutes()
+	go k.serveLookups()
+	return k, nil
+}
+
+// hashBytes is the room that an operation leaves before its key.
+const hashBytes = 2
+
+// sortKey returns the key as the shards order it. buffer has the user key after hashBytes free bytes.
+func (k *keyspace) sortKey(buffer []byte) []byte {
+	if !k.isHash {
+		return buffer[hashBytes:]
+	}
+	binary.BigEndian.PutUint16(buffer, hashKey(buffer[hashBytes:]))
+	return buffer
+}
+
+// requestLookup updates the route of a sort key in the background. Operations do not wait for it, because the
+// cached route may be right while placement is unavailable.
+func (k *keyspace) requestLookup(key []byte) {
+	select {
+	case k.lookups <- bytes.Clone(key):
+	default:
+	}
+}
+
+func (k *keyspace) serveLookups() {
+	for {
+		select {
+		case <-k.ctx.Done():
+			return
+		case key := <-k.lookups:
+			ctx, cancel := context.WithTimeout(k.ctx, placementCallTimeout)
+			e := k.listRoutes(ctx, key, lookupRoutesMax)
+			cancel()
+			k.problem.Store(e)
+			if e != nil && e.Code == ErrKeyspaceNotFound {
+				k.isDropped.Store(true)
+			}
+			// During an election, every waiting operation requests lookups.
+			sleep(k.ctx, nil, retryDelayFirst)
+		}
+	}
+}
+
+func (k *keyspace) listRoutes(ctx context.Context, start []byte, limit uint32) *Error {
+	var page kvpb.ListRoutesResponse
+	request := &kvpb.ListRoutesRequest{ClusterId: k.client.clusterID, KeyspaceId: k.id, StartKey: start, Limit: limit}
+	e := k.client.placement.call(ctx, "ListRoutes", request, &page)
+	if e == nil {
+		k.applyRoutes(page.Routes, page.Stores)
+	}
+	return e
+}
+
+func (k *keyspace) applyRoutes(routes []*kvpb.ShardRoute, stores []*kvpb.Store) {
+	k.client.stores.learn(stores)
+	for _, route := range routes {
+		k.applyRoute(route)
+	}
+}
+
+// watchRoutes follows the changes of the routes, at one placement member after another.
+func (k *keyspace) watchRoutes() {
+	placement := k.client.placement
+	for retries := 0; k.ctx.Err() == nil; retries++ {
+		member, _ := placement.current()
+		if k.watchRoutesAt(member) {
+			retries = 0
+		}
+		placement.leave(member)
+		sleep(k.ctx, nil, backoffDelay(retries))
+	}
+}
+
+// watchRoutesAt returns when the stream fails, and says whether it delivered anything. The failure itself needs
+// no report: an operation that lacks a route requests a lookup, and reports the error of that.
+func (k *keyspace) watchRoutesAt(member *server) (hasDelivered bool) {
+	ctx, cancel := context.WithCancel(k.ctx)
+	defer cancel()
+	conn, err := member.connect(ctx, time.Now().Add(connectTimeout))
+	if err != nil {
+		return false
+	}
+	request := &kvpb.WatchRoutesRequest{ClusterId: k.client.clusterID, KeyspaceId: k.id}
+	stream, err := conn.openStream(ctx, placementService+"WatchRoutes", request, false)
+	if err != nil {
+		return false
+	}
+	for ; ; hasDelivered = true {
+		var update kvpb.WatchRoutesResponse
+		if stream.RecvMsg(&update) != nil || update.Error != nil {
+			if update.Error.GetKeyspaceNotFound() != nil {
+				k.isDropped.Store(true)
+			}
+			return hasDelivered
+		}
+		k.client.placement.learn(update.MemberList)
+		k.applyRoutes(update.Routes, update.Stores)
+	}
+}

@@ -1,0 +1,75 @@
+package skerry
+
+import "time"
+
+// The limits that the stores enforce. The client checks them first, so that it does not send such a request.
+const (
+	keyBytesMax   = 4 << 10
+	valueBytesMax = 8 << 20
+	tokenBytesMax = 256
+	// messageBytesMax is the size of a gRPC message in either direction.
+	messageBytesMax = 64 << 20
+	// attemptTimeoutMax is the longest time for which a store works on one attempt.
+	attemptTimeoutMax = time.Minute
+	// recentRetryMax is the age up to which a retry may claim that its record in the shard has not expired.
+	recentRetryMax = 3 * time.Minute
+	lockTTLMin     = time.Second
+	lockTTLMax     = 24 * time.Hour
+)
+
+const (
+	timeoutDefault = 10 * time.Second
+	// pendingCallsDefault bounds the concurrent single-key calls. Each of them occupies a goroutine.
+	pendingCallsDefault = 250_000
+	// streamOpsMax bounds the operations that await a response from one store. The others wait in the client.
+	streamOpsMax = 4096
+	// batchOpsMax bounds a message, because with larger ones client and store alternate instead of overlap.
+	batchOpsMax = 128
+	// batchBytesTarget is the size at which a message is sent. One large operation may exceed it.
+	batchBytesTarget = 1 << 20
+	// receiveWindowBytes holds many responses, so that a store rarely waits for credit.
+	receiveWindowBytes = 4 << 20
+
+	// The retry backoff grows from about one round trip to a small fraction of an election.
+	retryDelayFirst = 10 * time.Millisecond
+	retryDelayMax   = 250 * time.Millisecond
+	// redirectsMax bounds the retries without a backoff. More suggest that the leader is changing.
+	redirectsMax = 3
+	// strandedAfter is how long an operation waits at a store before it is retried at the shard's new leader.
+	// After a leadership transfer the old leader responds sooner, and its response is certain.
+	strandedAfter = 250 * time.Millisecond
+
+	connectTimeout = 2 * time.Second
+	// reconnectDelay separates the attempts to connect to a server. Meanwhile, calls go to other servers.
+	reconnectDelay = 250 * time.Millisecond
+	// tick is the interval at which a connection checks its server and the timeouts of its operations.
+	tick = 100 * time.Millisecond
+	// A server that sends nothing while calls wait for it is probed after probeTicks, and is considered frozen
+	// after frozenTicks. Ticks are counted instead of time, so that a pause of this process blames no server.
+	probeTicks  = 10
+	frozenTicks = 25
+	// idlePingInterval detects a dead connection that only waits for route changes. gRPC allows no less.
+	idlePingInterval = 10 * time.Second
+
+	// placementCallTimeout bounds a call to one placement member. It is long enough for an election.
+	placementCallTimeout = 3 * time.Second
+	placementMembersMax  = 32
+	// The routes that Connect reads before it returns, and those that one later lookup reads.
+	initialRoutesMax = 4096
+	lookupRoutesMax  = 64
+	// queuedLookupsMax bounds the waiting lookups. An operation whose lookup is dropped requests it again.
+	queuedLookupsMax = 16
+
+	// gatewayAttemptMin is the least time that a store gets for a call before the next store is tried.
+	gatewayAttemptMin = 2 * time.Second
+	// atomicRetryMax ends the retries of an atomic write well before its idempotency key expires.
+	atomicRetryMax = 30 * time.Minute
+	// listPageEntries is about one message of small entries.
+	listPageEntries = 1000
+
+	lockTTLDefault = 15 * time.Second
+	// A lock is confirmed this many times per TTL.
+	confirmationsPerTTL = 8
+	// releaseTimeout is how long the client tries to release a lock before it leaves the lock to expire.
+	releaseTimeout = 5 * time.Second
+)

@@ -1,0 +1,81 @@
+package skerry
+
+import (
+	"context"
+	"iter"
+
+	"skerry/internal/pb/gatewaypb"
+)
+
+// Range selects the keys that have a prefix and are in [Start, End). A nil field is no restriction, so the zero
+// Range is the whole keyspace. A hash keyspace supports no bounds.
+type Range struct {
+	// A string or []byte matches the keys of the same kind that begin with it, including itself. A tuple
+	// matches only longer tuples: Tuple{"user"} matches Tuple{"user", 7}, but not Tuple{"user"}.
+	Prefix     Key
+	Start, End Key
+	// FullScan allows a scan of a whole hash keyspace, to find the keys with a prefix that has no hash tag.
+	FullScan bool
+}
+
+func (r Range) encode() (_ *gatewaypb.KeyRange, err error) {
+	encoded := &gatewaypb.KeyRange{FullScan: r.FullScan}
+	if r.Prefix != nil {
+		encoded.Prefix, err = encodePrefix(r.Prefix)
+	}
+	if r.Start != nil && err == nil {
+		encoded.Start, err = appendKey(nil, r.Start)
+	}
+	if r.End != nil && err == nil {
+		encoded.End, err = appendKey(nil, r.End)
+	}
+	return encoded, err
+}
+
+// ListOptions has the options of [Client.List].
+type ListOptions struct {
+	// Limit is the maximum number of entries, or 0 for all.
+	Limit   int
+	Reverse bool
+	// KeysOnly omits the values.
+	KeysOnly bool
+}
+
+// List iterates over the entries of a range, in key order if the keyspace is ordered. It reads them in pages,
+// which together are not a snapshot. The default timeout applies to each page. An error ends the iteration.
+func (c *Client) List(ctx context.Context, r Range, options ListOptions) iter.Seq2[Entry, error] {
+	keyRange, err := r.encode()
+	if options.Limit < 0 {
+		err = invalidArgument("Limit", "OUT_OF_RANGE", "the limit must not be negative")
+	}
+	if err != nil {
+		return failedIterator[Entry](err)
+	}
+	return func(yield func(Entry, error) bool) {
+		request := &gatewaypb.RangeRequest{Keyspace: c.config.Keyspace, Range: keyRange, Limit: listPageEntries}
+		request.Reverse, request.KeysOnly = options.Reverse, options.KeysOnly
+		for count := 0; options.Limit == 0 || count < options.Limit; {
+			if options.Limit > 0 {
+				request.Limit = uint32(min(listPageEntries, options.Limit-count))
+			}
+			var page gatewaypb.RangeResponse
+			if e, _ := c.callGateway(ctx, "Range", request, &page); e != nil {
+				yield(Entry{}, e)
+				return
+			}
+			for _, entry := range page.Entries {
+				if !yield(decodeEntry(entry), nil) {
+					return
+				}
+			}
+			if page.NextPageToken == "" {
+				return
+			}
+			request.PageToken, count = page.NextPageToken, count+len(page.Entries)
+		}
+	}
+}
+
+func failedIterator[T any](err error) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) { yield(*new(T), err) }
+}

@@ -1,0 +1,148 @@
+package skerry
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+	"sync"
+
+	"skerry/internal/pb/kvpb"
+)
+
+// span is a range of sort keys. An empty end means the end of the keyspace.
+type span struct{ start, end []byte }
+
+func (s span) endsAfter(key []byte) bool { return len(s.end) == 0 || bytes.Compare(key, s.end) < 0 }
+
+func (s span) overlaps(other span) bool { return s.endsAfter(other.start) && other.endsAfter(s.start) }
+
+// route is what the client knows of a shard. It is never modified.
+type route struct {
+	span
+	shardID, confVer, version uint64
+	voters                    []uint64
+	// leader is a store id, or 0 if it is unknown.
+	leader, term uint64
+	// writes is shared by all routes with this shard and version.
+	writes *shardWrites
+}
+
+func (r *route) hasEpochOf(other *route) bool {
+	return r.shardID == other.shardID && r.version == other.version && r.confVer == other.confVer
+}
+
+// routeCache has a keyspace's shards as sorted, disjoint ranges. Updates come from lookups, pushed changes and
+// error responses in any order, so an older epoch or term never replaces a newer one.
+type routeCache struct {
+	session *session
+	mutex   sync.RWMutex
+	routes  []*route
+}
+
+// find returns the route of a sort key, or nil.
+func (c *routeCache) find(key []byte) *route {
+	c.mutex.RLock()
+	defer c.mutex.RUnlock()
+	if i := c.firstEndingAfter(key); i < len(c.routes) && bytes.Compare(c.routes[i].start, key) <= 0 {
+		return c.routes[i]
+	}
+	return nil
+}
+
+func (c *routeCache) firstEndingAfter(key []byte) int {
+	return sort.Search(len(c.routes), func(i int) bool { return c.routes[i].endsAfter(key) })
+}
+
+func (c *routeCache) applyShard(shard *kvpb.Shard) {
+	if shard.GetEpoch() == nil {
+		return
+	}
+	fresh := &route{span: span{shard.StartKey, shard.EndKey}, shardID: shard.ShardId}
+	fresh.confVer, fresh.version = shard.Epoch.ConfVer, shard.Epoch.Version
+	for _, replica := range shard.Replicas {
+		if replica.Role != kvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
+			fresh.voters = append(fresh.voters, replica.StoreId)
+		}
+	}
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	from := c.firstEndingAfter(fresh.start)
+	to := from
+	for ; to < len(c.routes) && c.routes[to].overlaps(fresh.span); to++ {
+		old := c.routes[to]
+		isSameRange := old.shardID == fresh.shardID && old.version == fresh.version
+		// A split or merge increases the version of every shard involved.
+		if isSameRange && old.confVer >= fresh.confVer || !isSameRange && old.version >= fresh.version {
+			return
+		}
+		if isSameRange {
+			fresh.writes = old.writes
+		}
+		if old.shardID == fresh.shardID {
+			fresh.term = old.term
+		}
+		// After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
+		if slices.Contains(fresh.voters, old.leader) && (fresh.leader == 0 || old.shardID == fresh.shardID) {
+			fresh.leader = old.leader
+		}
+	}
+	if fresh.writes == nil {
+		fresh.writes = &shardWrites{span: fresh.span}
+		for _, old := range c.routes[from:to] {
+			c.session.retire(old.writes)
+		}
+	}
+	c.routes = slices.Replace(c.routes, from, to, fresh)
+}
+
+func (c *routeCache) applyRoute(r *kvpb.ShardRoute) {
+	c.applyShard(r.GetShard())
+	c.applyLeader(r.GetShard().GetShardId(), r.GetShard().GetStartKey(), r.GetLeaderStoreId(), r.GetTerm())
+}
+
+// applyLeader records a leader. A term has only one, so an update for the known term only fills a gap.
+func (c *routeCache) applyLeader(shardID uint64, key []byte, leader, term uint64) {
+	c.update(shardID, key, func(r route) *route {
+		isNews := term > r.term || term == r.term && r.leader == 0
+		if isNews && (leader == 0 || slices.Contains(r.voters, leader)) {
+			r.leader, r.term = leader, term
+		}
+		return &r
+	})
+}
+
+// invalidateLeader forgets the leader if it is this store, which has denied being the leader or has failed.
+func (c *routeCache) invalidateLeader(shardID uint64, key []byte, storeID uint64) {
+	c.update(shardID, key, func(r route) *route {
+		if r.leader == storeID {
+			r.leader = 0
+		}
+		return &r
+	})
+}
+
+// evict removes a route whose range is wrong, unless a newer one has replaced it.
+func (c *routeCache) evict(wrong *route, key []byte) {
+	c.update(wrong.shardID, key, func(r route) *route {
+		if r.version == wrong.version {
+			return nil
+		}
+		return &r
+	})
+}
+
+// update replaces the route of a shard that contains the key. If change returns nil, it removes the route.
+func (c *routeCache) update(shardID uint64, key []byte, change func(route) *route) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	i := c.firstEndingAfter(key)
+	if i == len(c.routes) || c.routes[i].shardID != shardID {
+		return
+	}
+	if changed := change(*c.routes[i]); changed != nil {
+		c.routes[i] = changed
+		return
+	}
+	c.session.retire(c.routes[i].writes)
+	c.routes = slices.Delete(c.routes, i, i+1)
+}

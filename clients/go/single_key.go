@@ -1,0 +1,124 @@
+package skerry
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"skerry/internal/pb/kvpb"
+)
+
+// Get returns the entry of a key. If there is none, it returns [ErrNotFound] and an entry with revision 0,
+// which [Atomic.Check] accepts.
+func (c *Client) Get(ctx context.Context, key Key) (Entry, error) {
+	op, err := newOperation(key)
+	if err != nil {
+		return Entry{}, err
+	}
+	defer op.recycle()
+	if err := c.execute(ctx, op); err != nil {
+		return Entry{}, err
+	}
+	if op.entry.Key = key; op.entry.Value.Bytes == nil {
+		return op.entry, &Error{Code: ErrNotFound, Message: "the key does not exist"}
+	}
+	return op.entry, nil
+}
+
+// Put sets the value of a key. A []byte, a [Text], a [Counter] and a [Value] are stored as such, and any other
+// value as JSON. Without a [TTL], the entry never expires.
+func (c *Client) Put(ctx context.Context, key Key, value any, options ...WriteOption) (Revision, error) {
+	stored, expiry, err := encodePut(value, options)
+	if err != nil {
+		return 0, err
+	}
+	mutation := kvpb.Mutation{Op: &kvpb.Mutation_Set{Set: stored.Bytes}, Tag: uint32(stored.Tag), ExpireInMs: expiry.ttlMs}
+	revision, _, err := c.write(ctx, key, &mutation, false)
+	return revision, err
+}
+
+// Delete removes a key. It succeeds whether or not the key exists.
+func (c *Client) Delete(ctx context.Context, key Key) error {
+	_, _, err := c.write(ctx, key, &kvpb.Mutation{Op: &kvpb.Mutation_Delete{Delete: true}}, false)
+	return err
+}
+
+// Increment adds to a counter, which starts at 0, and returns its new value. Without a [TTL], the counter keeps
+// its expiry. It fails with [ErrFailedPrecondition] if the entry is not a counter or if the sum overflows.
+func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...WriteOption) (int64, error) {
+	expiry, err := collectExpiry(options)
+	if err != nil {
+		return 0, err
+	}
+	sum := &kvpb.Fold{By: kvpb.Folding_FOLDING_SUM, Operand: encodeCounter(by)}
+	mutation := kvpb.Mutation{Op: &kvpb.Mutation_Fold{Fold: sum}, ExpireInMs: expiry.ttlMs}
+	if expiry.keepsExisting {
+		mutation.Op = &kvpb.Mutation_FoldKeepingExpiry{FoldKeepingExpiry: sum}
+	}
+	_, findings, err := c.write(ctx, key, &mutation, true)
+	if err != nil {
+		return 0, err
+	}
+	if len(findings) != 1 || len(findings[0].Counter) != 8 {
+		return 0, &Error{Code: ErrInternal, Message: "the store did not return the new value", MayBeApplied: true}
+	}
+	return int64(binary.BigEndian.Uint64(findings[0].Counter)), nil
+}
+
+func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, wantsReport bool) (Revision, []*kvpb.Finding, error) {
+	op, err := newOperation(key)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer op.recycle()
+	mutation.Key, op.wantsReport = op.key[hashBytes:], wantsReport
+	if op.mutation, err = proto.Marshal(mutation); err != nil {
+		return 0, nil, &Error{Code: ErrInternal, Message: err.Error(), cause: err}
+	}
+	if err := c.execute(ctx, op); err != nil {
+		return 0, nil, err
+	}
+	return Revision(op.written.Revision), op.written.Findings, nil
+}
+
+// WriteOption sets the expiry of an entry.
+type WriteOption struct {
+	ttl           time.Duration
+	keepsExisting bool
+}
+
+// TTL makes the entry expire this long after the write.
+func TTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl} }
+
+// InitialTTL makes a counter expire this long after the increment that creates it, as in a rate limit with
+// fixed windows. An existing counter keeps its expiry.
+func InitialTTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl, keepsExisting: true} }
+
+type expiry struct {
+	ttlMs         uint64
+	keepsExisting bool
+}
+
+func collectExpiry(options []WriteOption) (e expiry, _ error) {
+	for _, option := range options {
+		if option.ttl < time.Millisecond {
+			return e, invalidArgument("ttl", "OUT_OF_RANGE", "the TTL is %v, and must be at least 1ms", option.ttl)
+		}
+		e = expiry{uint64(option.ttl.Milliseconds()), option.keepsExisting}
+	}
+	return e, nil
+}
+
+func encodePut(value any, options []WriteOption) (Value, expiry, error) {
+	e, err := collectExpiry(options)
+	if err != nil {
+		return Value{}, e, err
+	}
+	if e.keepsExisting {
+		return Value{}, e, invalidArgument("ttl", "CONTRADICTORY", "InitialTTL applies only to Increment: use TTL")
+	}
+	stored, err := encodeValue(value)
+	return stored, e, err
+}

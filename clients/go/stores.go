@@ -1,0 +1,99 @@
+package skerry
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"skerry/internal/pb/kvpb"
+)
+
+// store is a server with its batch stream.
+type store struct {
+	*server
+	id          uint64
+	stream      atomic.Pointer[batchStream]
+	streamMutex sync.Mutex
+}
+
+// openBatchStream returns the stream of the current connection.
+func (s *store) openBatchStream(ctx context.Context, deadline time.Time, clusterID uint64) (*batchStream, error) {
+	conn, err := s.connect(ctx, deadline)
+	if err != nil {
+		return nil, err
+	}
+	if stream := s.stream.Load(); stream != nil && stream.conn == conn {
+		return stream, nil
+	}
+	s.streamMutex.Lock()
+	defer s.streamMutex.Unlock()
+	if stream := s.stream.Load(); stream == nil || stream.conn.ctx.Err() != nil {
+		s.stream.Store(newBatchStream(conn, clusterID, s.id))
+	}
+	return s.stream.Load(), nil
+}
+
+// storeSet has the stores that placement has named.
+type storeSet struct {
+	ctx     context.Context
+	options []grpc.DialOption
+	mutex   sync.RWMutex
+	byID    map[uint64]*store
+}
+
+func (s *storeSet) learn(stores []*kvpb.Store) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	for _, named := range stores {
+		isRemoved := named.State == kvpb.StoreState_STORE_STATE_TOMBSTONE
+		if old := s.byID[named.StoreId]; old != nil && (isRemoved || old.address != named.Address) {
+			old.close()
+			delete(s.byID, named.StoreId)
+		}
+		if s.byID[named.StoreId] == nil && !isRemoved {
+			s.byID[named.StoreId] = &store{server: newServer(s.ctx, named.Address, s.options), id: named.StoreId}
+		}
+	}
+}
+
+// chooseFor returns the shard's leader, or one voter after another while the leader is unknown or lost. last is
+// the store of the previous attempt, or 0. The result is nil if no voter has a known address.
+func (s *storeSet) chooseFor(r *route, last uint64) *store {
+	s.mutex.RLock()
+	defer s.mutex.RUnlock()
+	if leader := s.byID[r.leader]; leader != nil && !leader.isLost() {
+		return leader
+	}
+	return s.next(r.voters, slices.Index(r.voters, last)+1)
+}
+
+// chooseAny returns the store after last, or a random one if last is 0, and the number of stores.
+func (s *storeSet) chooseAny(last uint64) (*store, int) {
+	s.mutex.RLock()
+	defer s.mutex.RUnlock()
+	ids := slices.Sorted(maps.Keys(s.byID))
+	if last == 0 {
+		return s.next(ids, rand.IntN(max(1, len(ids)))), len(ids)
+	}
+	return s.next(ids, slices.Index(ids, last)+1), len(ids)
+}
+
+// next returns the first store from an index on that is not lost, or else a lost one.
+func (s *storeSet) next(ids []uint64, from int) (lost *store) {
+	for i := range ids {
+		switch candidate := s.byID[ids[(from+i)%len(ids)]]; {
+		case candidate == nil:
+		case !candidate.isLost():
+			return candidate
+		case lost == nil:
+			lost = candidate
+		}
+	}
+	return lost
+}
