@@ -1,4 +1,5 @@
 import { must } from '../src/base/assert.js';
+import { formatGoals, type Goal } from './support/load/goals.js';
 import { type LoadCase, measureInRounds, rate, summarizeCases } from './support/load/rounds.js';
 import { buildGoPrograms, type System, Systems } from './support/load/systems.js';
 import { requireEtcd } from './support/peers/etcd_target.js';
@@ -7,7 +8,10 @@ import { type OptionsOf, parseSelection, workload } from './support/workload.js'
 
 const operationNames = ['put', 'get'] as const;
 const peerNames = ['etcd', 'dragonboat'] as const;
-const clientNames = ['bytes', 'json', 'grpc'] as const;
+const clientNames = ['bytes', 'json', 'go', 'grpc'] as const;
+/** The least ratios of Skerry's Go client to etcd's, with `goalCallers` callers. */
+const goClientGoals = { put: 1.5, get: 4 } as const;
+const goalCallers = 256;
 
 const specs = {
   operations: { kind: 'text', about: 'operations to measure', default: operationNames.join(',') },
@@ -35,8 +39,8 @@ interface Contender extends System {
 /**
  * `npm run bench -- compare` measures durable puts and linearizable gets of Skerry, etcd and dragonboat. Each
  * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
- * and JSON values, and by unary gRPC calls from Go. All systems run at the same time and take the load in
- * alternating rounds. It needs Go, and etcd on the PATH.
+ * and JSON values, by its Go client, and by unary gRPC calls from Go. All systems run at the same time and
+ * take the load in alternating rounds. It needs Go, and etcd on the PATH.
  */
 export const run = workload('compare', specs, async (options, report) => {
   const { keys, value: valueBytes } = options;
@@ -44,6 +48,7 @@ export const run = workload('compare', specs, async (options, report) => {
   await using systems = new Systems();
   const contenders = await startContenders(systems, options, operations.includes('get'));
   const tables: string[] = [];
+  const goals: Goal[] = [];
   let { warmup } = options;
   for (const operation of operations) {
     // The highest load comes first, because it warms up the code fastest.
@@ -65,9 +70,15 @@ export const run = workload('compare', specs, async (options, report) => {
       ];
       const rows = summarizeCases(report, taking.map(caseName));
       tables.push(formatTable(rows.map((row, i) => [...row, ...(ratios[i] ?? [])])));
+      const [goClient, etcd] = ['Skerry Go', 'etcd'].map((name) => taking.find((one) => one.name === name));
+      if (callers === goalCallers && goClient !== undefined) {
+        const to = etcd === undefined ? { needs: '--peers etcd' } : caseName(etcd);
+        goals.push({ of: caseName(goClient), to, atLeast: goClientGoals[operation] });
+      }
     }
     ({ warmup } = options);
   }
+  if (goals.length > 0) tables.push(formatGoals(report, goals));
   report.summarize(tables.join('\n\n'));
 });
 
@@ -81,7 +92,7 @@ async function startContenders(
   const clients = parseSelection('clients', options.clients, clientNames);
   if (peers.includes('etcd')) await requireEtcd();
   if (peers.includes('dragonboat')) buildGoPrograms('load', 'dragonboat');
-  else if (peers.length > 0 || clients.includes('grpc')) buildGoPrograms('load');
+  else if (peers.length > 0 || clients.includes('go') || clients.includes('grpc')) buildGoPrograms('load');
 
   const fill = async ({ generators }: System, operation: string): Promise<void> => {
     await must(generators[0], 'a load generator').fill(operation, { keys: options.keys, valueBytes: options.value });
@@ -92,13 +103,14 @@ async function startContenders(
     ...storeFlags: string[]
   ): Promise<Contender[]> => {
     const skerry = await systems.startSkerry({ shards, storeFlags });
-    if (clients.includes('bytes') || clients.includes('grpc')) await fill(skerry, 'fill bytes');
+    if (clients.some((client) => client !== 'json')) await fill(skerry, 'fill bytes');
     if (clients.includes('json')) await fill(skerry, 'fill');
     console.log(`${label} is loaded`);
     const common = { ...skerry, isPeer: false, operations };
     return [
       ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
       ...(clients.includes('json') ? [{ ...common, name: `${label} JSON` }] : []),
+      ...(clients.includes('go') ? [{ ...common, ...(await skerry.startGoClient()), name: `${label} Go` }] : []),
       ...(clients.includes('grpc') ? [{ ...common, ...(await skerry.startGrpcClient()), name: `${label} gRPC` }] : []),
     ];
   };

@@ -7,7 +7,10 @@ require (
 	go.etcd.io/etcd/client/v3 v3.6.17
 	google.golang.org/grpc v1.84.0
 	google.golang.org/protobuf v1.36.12
+	skerry v0.0.0
 )
+
+replace skerry => ../../clients/go
 
 require (
 	github.com/DataDog/zstd v1.4.5 // indirect

@@ -1,4 +1,4 @@
-// Command load generates closed-loop load for etcd, for the dragonboat server and for Skerry's gRPC service.
+// Command load generates closed-loop load for etcd, for the dragonboat server and for Skerry.
 //
 // It reads one JSON request per line from stdin and writes one JSON result per line to stdout, as described
 // in bench/support/load/protocol.ts. It exits when stdin ends.
@@ -28,10 +28,10 @@ type generator interface {
 }
 
 func main() {
-	system := flag.String("system", "", "etcd, dragonboat or skerry")
+	system := flag.String("system", "", "etcd, dragonboat, skerry (its Go client) or skerry-unary")
 	addresses := flag.String("addresses", "", "the addresses of the servers, separated by commas")
-	cluster := flag.Uint64("cluster", 0, "Skerry's cluster id")
-	keyspace := flag.Uint64("keyspace", 0, "Skerry's keyspace id")
+	cluster := flag.Uint64("cluster", 0, "Skerry's cluster id, for skerry-unary")
+	keyspace := flag.Uint64("keyspace", 0, "Skerry's keyspace id, for skerry-unary")
 	flag.Parse()
 	debug.SetGCPercent(400)
 	g, err := connect(*system, strings.Split(*addresses, ","), *cluster, *keyspace)
@@ -64,7 +64,9 @@ func connect(system string, addresses []string, cluster, keyspace uint64) (gener
 	case "dragonboat":
 		return connectDragonboat(addresses)
 	case "skerry":
-		return connectSkerry(addresses, cluster, keyspace)
+		return connectSkerry(addresses)
+	case "skerry-unary":
+		return connectSkerryUnary(addresses, cluster, keyspace)
 	}
-	return nil, fmt.Errorf("-system must be etcd, dragonboat or skerry, not %q", system)
+	return nil, fmt.Errorf("-system must be etcd, dragonboat, skerry or skerry-unary, not %q", system)
 }

@@ -22,6 +22,8 @@ export interface Skerry extends System {
   readonly hasTransactions: boolean;
   /** Starts more Node.js client processes. */
   startClients(count: number): Promise<System>;
+  /** Starts Skerry's Go client. */
+  startGoClient(): Promise<System>;
   /** Starts a Go client that makes unary gRPC calls. */
   startGrpcClient(): Promise<System>;
 }
@@ -66,17 +68,20 @@ export class Systems implements AsyncDisposable {
       const started = Array.from({ length: count }, () => this.#startGenerator(process.execPath, args));
       return { generators: await Promise.all(started), serverPids };
     };
+    const startGoClient = async (): Promise<System> => {
+      return { generators: [await this.#startGoGenerator('skerry', cluster.placementAddresses)], serverPids };
+    };
     const startGrpcClient = async (): Promise<System> => {
       const flags = await cluster.withAdmin(async (admin) => {
         const keyspace = (await admin.listKeyspaces()).find(({ name }) => name === 'default');
         return [`-cluster=${admin.clusterId}`, `-keyspace=${keyspace?.keyspaceId ?? 0}`];
       });
       const addresses = cluster.stores.map(({ address }) => address);
-      return { generators: [await this.#startGoGenerator('skerry', addresses, flags)], serverPids };
+      return { generators: [await this.#startGoGenerator('skerry-unary', addresses, flags)], serverPids };
     };
     const first = await startClients(1);
     const hasTransactions = first.generators.some(({ readyLine }) => readyLine.includes('transactions'));
-    return { ...first, hasTransactions, startClients, startGrpcClient };
+    return { ...first, hasTransactions, startClients, startGoClient, startGrpcClient };
   }
 
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
