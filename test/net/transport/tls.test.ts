@@ -3,6 +3,9 @@ import { appendFile, cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { get } from 'node:https';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { TLSSocket } from 'node:tls';
+import type { handleUnaryCall } from '@grpc/grpc-js';
 import { Registry } from 'prom-client';
 import t from 'tap';
 import { identityUri, type Identity } from '../../../src/model/identity.js';
@@ -10,6 +13,7 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { certificatePaths, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { loadServerTls, type ServerTlsSetup } from '../../../src/server/tls_settings.js';
+import type { RpcChannel } from '../../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 import { TlsDialler } from '../../../src/net/tls/tls_dialler.js';
 import { TlsFiles, type TlsSources } from '../../../src/net/tls/tls_files.js';
@@ -22,7 +26,7 @@ import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js'
 import { dial } from '../../../src/net/transport/port/host_port.js';
 import { startMetricsServer } from '../../../src/net/transport/port/metrics.js';
 import { PortListener } from '../../../src/net/transport/port/port_listener.js';
-import { TlsAcceptor } from '../../../src/net/transport/port/tls_acceptor.js';
+import { getCallIdentity, TlsAcceptor } from '../../../src/net/transport/port/tls_acceptor.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { dialRaw } from './support/raw.js';
 import { echoMethod, echoService } from './support/echo.js';
@@ -298,6 +302,46 @@ t.test('a revoked key is rejected in every certificate, and its open connections
   // In the other direction, a client rejects a server whose key is revoked.
   const withRevocation = { ...ada, revoked: certificatePaths(ours, 'store').cert };
   t.match(await frameTo(address, withRevocation), /its key was revoked/);
+});
+
+t.test('gRPC calls convert the certificate once per connection, and a revocation still ends them', async (t) => {
+  const revoked = join(directory, 'revoked_later.pem');
+  await writeFile(revoked, '');
+  const echo: handleUnaryCall<Buffer, Buffer> = (call, respond) =>
+    respond(null, Buffer.from(JSON.stringify(getCallIdentity(call))));
+  const server = await startGrpcServer({
+    address: '127.0.0.1:0',
+    services: [{ ...echoService, implementation: { echo, echoForServers: echo } }],
+    tls: serverTls({ revoked }).accepting,
+    closeGraceMs: 0,
+  });
+  t.teardown(() => server.close());
+  const address = `127.0.0.1:${server.port}`;
+  const open = (sources: TlsSources): RpcChannel => {
+    const channel = dialGrpc(runtime, dialler(sources))(address);
+    t.teardown(() => channel.close());
+    return channel;
+  };
+  const identify = (channel: RpcChannel): Promise<string> =>
+    channel.unary(echoMethod.any, Buffer.alloc(0), { timeoutMs: 10_000 }).then(String, String);
+  const [ofAda, ofStore] = [open(ada), open(store)];
+  for (const channel of [ofAda, ofStore]) t.equal(await channel.connected(10_000), null);
+  const expected = ['{"kind":"user","name":"ada"}', '{"kind":"server","role":"store"}'];
+  const { getPeerCertificate } = TLSSocket.prototype as { getPeerCertificate: (this: TLSSocket) => unknown };
+  const conversions = t.capture(TLSSocket.prototype, 'getPeerCertificate', getPeerCertificate);
+  const third = open(ada);
+  t.equal(await third.connected(10_000), null);
+  t.equal(await identify(third), expected[0]);
+  t.ok(conversions().length > 0, 'the first call converts the certificate');
+  for (let call = 0; call < 3; call++) t.equal(await identify(third), expected[0]);
+  t.equal(conversions().length, 0, 'later calls do not');
+  t.strictSame([await identify(ofAda), await identify(ofStore)], expected, 'each connection has its own identity');
+  const expired = { ca, ...certificatePaths(old, 'user-ada') };
+  t.match(await callTo(address, expired), /CERT_HAS_EXPIRED/, 'the same key is checked again on a new connection');
+
+  await appendFile(revoked, await readFile(ada.cert));
+  while (!(await identify(ofAda)).includes('revoked')) await sleep(20);
+  t.equal(await identify(ofStore), expected[1], 'the reload leaves other connections open');
 });
 
 t.test('one handshake starts per event loop iteration, and connections that wait too long are closed', async (t) => {

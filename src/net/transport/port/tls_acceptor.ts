@@ -1,6 +1,6 @@
 import { constants, type X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { createServer, type Server, TLSSocket, type TlsOptions } from 'node:tls';
+import { createServer, type PeerCertificate, type Server, TLSSocket, type TlsOptions } from 'node:tls';
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
 import { authorizationKey, parseBearerToken, hashToken } from '../../../access/token.js';
 import { anonymous, parseIdentity, type Identity, type ServerRole } from '../../../model/identity.js';
@@ -40,9 +40,29 @@ export function getSocketIdentity(socket: Socket): Identity {
   return parseIdentity(socket.getPeerX509Certificate()?.subjectAltName);
 }
 
+/** The calls of a connection share one certificate object (cachePeerCertificate). */
+const identities = new WeakMap<PeerCertificate, Identity>();
+
 /** Returns the identity of the caller of a unary or streaming gRPC call. */
 export function getCallIdentity(call: Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'>): Identity {
-  return parseIdentity(call.getAuthContext().sslPeerCertificate?.subjectaltname);
+  const certificate = call.getAuthContext().sslPeerCertificate;
+  if (certificate === undefined) return anonymous;
+  let identity = identities.get(certificate);
+  if (identity === undefined) identities.set(certificate, (identity = parseIdentity(certificate.subjectaltname)));
+  return identity;
+}
+
+/**
+ * Makes a socket convert its peer's certificate only once. grpc-js asks for it in every call, and the
+ * conversion costs as much as a third of a get. Only the identity is cached, not a permission: a revocation
+ * closes the connection, and the access rules are applied to each call.
+ */
+function cachePeerCertificate(socket: TLSSocket): void {
+  const convert = socket.getPeerCertificate.bind(socket);
+  let certificate: PeerCertificate | undefined;
+  const getPeerCertificate = (withChain = false): PeerCertificate =>
+    withChain ? convert(true) : (certificate ??= convert());
+  Object.assign(socket, { getPeerCertificate });
 }
 
 /** Returns the SHA-256 hash of a gRPC call's bearer token, or null if the call has none. */
@@ -132,6 +152,7 @@ export class TlsAcceptor {
       const name = connectionKey(socket);
       const secured = this.#waiting.get(name);
       this.#waiting.delete(name);
+      cachePeerCertificate(socket);
       if (secured === undefined) socket.destroy();
       else secured(socket);
     });
