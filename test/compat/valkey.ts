@@ -10,10 +10,10 @@ import { serveRedis } from '../frontends/redis/support.js';
 /**
  * Runs Valkey's own test suite against a cluster in this process:
  *
- *     node dist/test/compat/valkey.js FOLDER [UNIT...]
+ *     node dist/test/compat/valkey.js FOLDER [UNIT...] [-- OPTION...]
  *
- * FOLDER has the sources of Valkey; nothing is fetched. It needs tclsh. docs/redis.md has the
- * results.
+ * FOLDER has the sources of Valkey; nothing is fetched. It needs tclsh. The options go to the suite, such as
+ * `--only NAME`. With `--verbose`, its whole output is shown. docs/redis.md has the results.
  */
 const defaultUnits = [
   ...['string', 'incr', 'hash', 'set', 'list', 'list-2', 'list-3', 'zset'].map((type) => `type/${type}`),
@@ -40,15 +40,16 @@ function adapt(folder: string): void {
   change('tests/unit/scripting.tcl', 'foreach is_eval {0 1}', 'foreach is_eval {1}');
 }
 
-async function runUnit(folder: string, port: number, unit: string): Promise<void> {
+async function runUnit(folder: string, port: number, unit: string, options: readonly string[]): Promise<void> {
   const address = ['--host', '127.0.0.1', '--port', String(port), '--baseport', String(port + 1)];
   const flags = ['--singledb', '--ignore-encoding', '--ignore-digest', '--durable', '--tags', tags];
-  const all = ['tests/test_helper.tcl', ...address, ...flags, '--single', `unit/${unit}`];
+  const all = ['tests/test_helper.tcl', ...address, ...flags, ...options, '--single', `unit/${unit}`];
   const suite = spawn('tclsh', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(suite, 'exit');
   let passed = 0;
   const failed = new Set<string>();
   for await (const line of createInterface({ input: suite.stdout })) {
+    if (options.includes('--verbose')) console.log(line);
     // Remove the colour codes.
     const [, outcome, name = ''] = /^\[(\w+)\]: (.*)/.exec(line.replaceAll(/\x1b\[[\d;]*m/g, '')) ?? [];
     if (outcome === 'ok') passed++;
@@ -59,9 +60,11 @@ async function runUnit(folder: string, port: number, unit: string): Promise<void
   for (const name of failed) console.log(`  ${name}`);
 }
 
-const [source, ...units] = process.argv.slice(2);
+const [source, ...words] = process.argv.slice(2);
+const separator = words.includes('--') ? words.indexOf('--') : words.length;
+const [units, options] = [words.slice(0, separator), words.slice(separator + 1)];
 if (source === undefined) {
-  console.error('usage: node dist/test/compat/valkey.js FOLDER [UNIT...]');
+  console.error('usage: node dist/test/compat/valkey.js FOLDER [UNIT...] [-- OPTION...]');
   process.exit(2);
 }
 const folder = mkdtempSync(join(tmpdir(), 'skerry-valkey-'));
@@ -70,7 +73,7 @@ const server = await serveRedis(cluster, 1);
 try {
   cpSync(join(source, 'tests'), join(folder, 'tests'), { recursive: true });
   adapt(folder);
-  for (const unit of units.length > 0 ? units : defaultUnits) await runUnit(folder, server.port, unit);
+  for (const unit of units.length > 0 ? units : defaultUnits) await runUnit(folder, server.port, unit, options);
 } finally {
   await server.close();
   await cluster.stop();
