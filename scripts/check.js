@@ -1,5 +1,6 @@
-// Runs the static checks: formatting, protos, types, lint, packaging and generated code.
-import { execFileSync, spawn } from 'node:child_process';
+// Runs the static checks: formatting, protos, types, lint, packaging, generated code, and the Go and Python
+// clients.
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -43,6 +44,32 @@ async function checkGeneratedCode() {
   rmSync(directory, { recursive: true });
 }
 
+/** Says whether the programs are on the PATH, and reports the checks that are skipped without them. */
+function hasPrograms(checks, ...programs) {
+  const missing = programs.filter((program) => spawnSync(program, ['--help']).error !== undefined);
+  if (missing.length > 0) console.log(`SKIPPED: ${checks}: there is no ${missing.join(' or ')} on the PATH`);
+  return missing.length === 0;
+}
+
+async function checkGo() {
+  if (!hasPrograms('the checks of the Go client', 'go', 'gofmt')) return;
+  await check('Go format', [
+    'sh',
+    '-c',
+    'files=$(gofmt -l clients/go bench/go examples/grpc/go) && ! echo "$files" | grep .',
+  ]);
+  // With the race detector, these commands share their compiled packages with the tests.
+  const withRace = ['env', 'GOFLAGS=-race -buildvcs=false'];
+  await check('go vet', [...withRace, 'go', '-C', 'clients/go', 'vet', '-tags=cluster', './...']);
+  const directory = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
+  await check(
+    'generated Go code is up to date (node scripts/generate_go.js)',
+    [...withRace, 'node', 'scripts/generate_go.js', directory],
+    ['diff', '-r', 'clients/go/internal/pb', directory],
+  );
+  rmSync(directory, { recursive: true });
+}
+
 async function checkAllButLint() {
   await check('format', ['npx', 'prettier', '--check', '--log-level', 'warn', '.']);
   const cSources = execFileSync('git', ['ls-files', 'bench/*.c'], { encoding: 'utf8' }).trim().split('\n');
@@ -69,6 +96,7 @@ async function checkAllButLint() {
     await check(`${name} has its types`, ['npx', 'attw', '--quiet', '--profile', 'esm-only', '--pack', directory]);
   }
   await checkGeneratedCode();
+  await checkGo();
 }
 
 // The linter is the slowest check, and reads nothing that the others write.

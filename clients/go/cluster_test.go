@@ -1,0 +1,285 @@
+//go:build cluster
+
+// These tests need the clusters of test/clients/go.long.test.ts.
+
+package skerry
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/big"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func connectTo(t *testing.T, keyspace string) *Client {
+	config := Config{Placement: []string{os.Getenv("SKERRY_PLACEMENT")}, Keyspace: keyspace, Timeout: patience}
+	client := must(Connect(t.Context(), config))
+	t.Cleanup(func() { check(t, client.Close()) })
+	return client
+}
+
+// control makes the test that has started the cluster change it, and waits until that is done.
+func control(t *testing.T, action string, argument any) {
+	t.Helper()
+	response := must(http.Post(fmt.Sprintf("%s/%s/%v", os.Getenv("SKERRY_TEST_CONTROL"), action, argument), "", nil))
+	defer response.Body.Close()
+	expect(t, string(must(io.ReadAll(response.Body))), "done")
+}
+
+func read[T any](t *testing.T, db *Client, key Key) (value T) {
+	t.Helper()
+	check(t, must(db.Get(t.Context(), key)).Value.Decode(&value))
+	return value
+}
+
+func TestClusterSingleKeys(t *testing.T) {
+	db, ctx := connectTo(t, "default"), t.Context()
+	for _, size := range []int{0, 1, valueBytesMax} {
+		value := make([]byte, size)
+		rand.Read(value)
+		revision := must(db.Put(ctx, "bytes", value))
+		entry := must(db.Get(ctx, "bytes"))
+		expect(t, bytes.Equal(entry.Value.Bytes, value) && entry.Revision == revision && entry.ExpiresAt.IsZero(), true)
+	}
+	check(t, db.Delete(ctx, "bytes"))
+	check(t, db.Delete(ctx, "bytes"))
+	_, err := db.Get(ctx, "bytes")
+	expectError(t, err, ErrNotFound)
+
+	must(db.Put(ctx, "brief", 1, TTL(50*time.Millisecond)))
+	eventually(t, func() bool { _, err := db.Get(ctx, "brief"); return errors.Is(err, ErrNotFound) })
+	_, err = db.Put(ctx, "brief", 1, TTL(60))
+	expectError(t, err, ErrInvalidArgument)
+
+	expect(t, must(db.Increment(ctx, "window", -2, InitialTTL(time.Hour))), -2)
+	expiry := must(db.Get(ctx, "window")).ExpiresAt
+	expect(t, must(db.Increment(ctx, "window", 5, InitialTTL(9*time.Hour))), 3)
+	expect(t, !expiry.IsZero() && must(db.Get(ctx, "window")).ExpiresAt.Equal(expiry), true)
+	_, err = db.Increment(ctx, "window", math.MaxInt64)
+	expect(t, expectError(t, err, ErrFailedPrecondition).Details["reason"], "COUNTER_OVERFLOW")
+	must(db.Put(ctx, "word", "text"))
+	_, err = db.Increment(ctx, "word", 1)
+	expect(t, expectError(t, err, ErrFailedPrecondition).Details["reason"], "NOT_A_COUNTER")
+}
+
+// The JavaScript test has written the "js" entries, and checks the "go" ones.
+func TestClusterSharesDataWithJavaScript(t *testing.T) {
+	db, ctx := connectTo(t, "default"), t.Context()
+	key := func(writer string) Tuple { return Tuple{writer, 7, -1.5, big.NewInt(-300), true, []byte{0, 1}} }
+	expect(t, read[map[string]any](t, db, key("js")), map[string]any{"list": []any{1.0, "é"}})
+	expect(t, read[any](t, db, "js text"), "é")
+	expect(t, read[any](t, db, []byte("js")), any([]byte{0, 255}))
+	expect(t, must(db.Increment(ctx, "shared counter", 2)), 42)
+	must(db.Put(ctx, key("go"), map[string]any{"list": []any{1, "é"}}))
+	must(db.Put(ctx, "go text", Text("é")))
+	must(db.Put(ctx, []byte("go"), []byte{0, 255}))
+	_, err := db.Lock(ctx, Tuple{"js", 1}, LockOptions{NoWait: true})
+	expectError(t, err, ErrLockHeld)
+}
+
+func TestClusterLists(t *testing.T) {
+	db, ctx := connectTo(t, "ordered"), t.Context()
+	const count = 2*listPageEntries + 5
+	var writers sync.WaitGroup
+	for i := range count {
+		writers.Go(func() { must(db.Put(ctx, Tuple{"row", i}, i)) })
+	}
+	writers.Wait()
+	list := func(r Range, options ListOptions) (numbers []int64) {
+		for entry, err := range db.List(ctx, r, options) {
+			check(t, err)
+			expect(t, len(entry.Value.Bytes) == 0, options.KeysOnly)
+			numbers = append(numbers, entry.Key.(Tuple)[1].(int64))
+		}
+		return numbers
+	}
+	rows := Range{Prefix: Tuple{"row"}}
+	all := list(rows, ListOptions{})
+	expect(t, len(all), count)
+	for i, number := range all {
+		expect(t, number, int64(i))
+	}
+	expect(t, len(list(rows, ListOptions{Limit: listPageEntries + 1})), listPageEntries+1)
+	expect(t, list(rows, ListOptions{Limit: 2, Reverse: true, KeysOnly: true}), []int64{count - 1, count - 2})
+	expect(t, list(Range{Start: Tuple{"row", 3}, End: Tuple{"row", 5}}, ListOptions{}), []int64{3, 4})
+
+	expect(t, must(db.Atomic().Put("large", make([]byte, valueBytesMax)).Commit(ctx)).Applied, true)
+	var sizes []int
+	for entry, err := range db.List(ctx, Range{Prefix: "large"}, ListOptions{}) {
+		check(t, err)
+		sizes = append(sizes, len(entry.Value.Bytes))
+	}
+	expect(t, sizes, []int{valueBytesMax})
+	check(t, db.Delete(ctx, "large"))
+}
+
+func TestClusterAtomicWritesAndLocks(t *testing.T) {
+	db, ctx := connectTo(t, "ordered"), t.Context()
+	lock := must(db.Lock(ctx, "writer", LockOptions{Value: "go"}))
+	write := db.Atomic().Holding(lock).Check("a-new", 0).Put("a-new", 1).Increment("z-count", 3).Delete("z-none")
+	result := must(write.Commit(ctx))
+	expect(t, result.Results, []MutationResult{{}, {Counter: 3}, {}})
+	expect(t, must(db.Get(ctx, "z-count")).Revision, result.Revision)
+	expect(t, must(write.Commit(ctx)), AtomicResult{FailedChecks: []int{0}})
+	_, err := db.Atomic().Put("twice", 1).Put("twice", 2).Commit(ctx)
+	expectError(t, err, ErrInvalidArgument)
+
+	brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	_, err = db.Lock(brief, "writer", LockOptions{})
+	expectError(t, err, ErrDeadlineExceeded)
+	waiter := make(chan *Lock)
+	go func() { waiter <- must(db.Lock(ctx, "writer", LockOptions{})) }()
+	check(t, lock.Unlock(ctx))
+	check(t, lock.Unlock(ctx))
+	expect(t, receive(t, waiter).Token() > lock.Token(), true)
+	expect(t, must(db.Atomic().Holding(lock).Put("a-late", 1).Commit(ctx)), AtomicResult{LostLocks: []int{0}})
+}
+
+func TestClusterKeyspaceIsDroppedAndCreatedAgain(t *testing.T) {
+	control(t, "create", "brief")
+	db, ctx := connectTo(t, "brief"), t.Context()
+	must(db.Put(ctx, "k", 1))
+	control(t, "drop", "brief")
+	eventually(t, func() bool { _, err := db.Get(ctx, "k"); return errors.Is(err, ErrKeyspaceNotFound) })
+	_, err := Connect(ctx, db.config)
+	expectError(t, err, ErrKeyspaceNotFound)
+	control(t, "create", "brief")
+	expect(t, must(db.Increment(ctx, "k", 1)), 1)
+}
+
+// mirror applies batches to a map, whose state the test reads.
+type mirror struct{ sync.Map }
+
+func (m *mirror) follow(t *testing.T, batches func(func(Batch, error) bool)) {
+	for batch, err := range batches {
+		if err != nil && !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		for _, change := range batch.Changes {
+			m.Store(change.Key, change.Type)
+		}
+	}
+}
+
+func (m *mirror) await(t *testing.T, key string, want ChangeType) {
+	t.Helper()
+	eventually(t, func() bool { got, _ := m.Load(key); return got == want })
+}
+
+// Every store fails once, so the lock, the watch and the feed each lose theirs at least once.
+func TestClusterSurvivesFailuresOfStores(t *testing.T) {
+	db, ctx := connectTo(t, "ordered"), t.Context()
+	lock := must(db.Lock(ctx, "survivor", LockOptions{TTL: 2 * patience}))
+	running, stop := context.WithCancel(ctx)
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer stop()
+	var watch, feed mirror
+	watched := Range{Prefix: "w/"}
+	workers.Go(func() { watch.follow(t, db.WatchRange(running, watched)) })
+	workers.Go(func() { feed.follow(t, db.Changes(running, watched, ChangesOptions{Snapshot: true})) })
+
+	keys := []string{"a-single", "n-single", "z-single", "a-atomic"}
+	counts := make([]atomic.Int64, len(keys))
+	for worker := range 2 * len(keys) {
+		key, count := keys[worker%len(keys)], &counts[worker%len(keys)]
+		workers.Go(func() {
+			for ; running.Err() == nil; time.Sleep(10 * time.Millisecond) {
+				var err error
+				if key == "a-atomic" {
+					_, err = db.Atomic().Increment(key, 1).Increment("z-atomic", 1).Commit(ctx)
+				} else {
+					_, err = db.Increment(ctx, key, 1)
+				}
+				if err != nil {
+					t.Error(key, err)
+					return
+				}
+				count.Add(1)
+			}
+		})
+	}
+	awaitProgress := func() {
+		for i := range counts {
+			before := counts[i].Load()
+			eventually(t, func() bool { return counts[i].Load() > before+2 })
+		}
+	}
+
+	control(t, "split", "t")
+	for i, fault := range [][2]string{{"kill", "start"}, {"freeze", "thaw"}, {"kill", "start"}} {
+		key := fmt.Sprint("w/", i)
+		must(db.Put(ctx, key, i))
+		watch.await(t, key, ChangePut)
+		feed.await(t, key, ChangePut)
+		control(t, fault[0], i)
+		check(t, db.Delete(ctx, key))
+		watch.await(t, key, ChangeDelete)
+		feed.await(t, key, ChangeDelete)
+		awaitProgress()
+		control(t, fault[1], i)
+	}
+	stop()
+	workers.Wait()
+	for i, key := range keys {
+		expect(t, read[int64](t, db, key), counts[i].Load())
+	}
+	expect(t, read[int64](t, db, "z-atomic"), read[int64](t, db, "a-atomic"))
+	expect(t, must(db.Atomic().Holding(lock).Put("survived", true).Commit(lock.Context())).Applied, true)
+	check(t, lock.Unlock(ctx))
+	must(db.Lock(ctx, "survivor", LockOptions{NoWait: true}))
+}
+
+func TestSecureCluster(t *testing.T) {
+	ctx := t.Context()
+	file := func(name string) string { return filepath.Join(os.Getenv("SKERRY_TEST_CERTIFICATES"), name+".pem") }
+	connect := func(ca, user, token string) (*Client, error) {
+		config := Config{Placement: []string{os.Getenv("SKERRY_PLACEMENT")}, Token: token, Timeout: patience}
+		if user == "" {
+			config.TLS = must(LoadTLS(file(ca), "", ""))
+		} else {
+			config.TLS = must(LoadTLS(file(ca), file(user), file(user+"-key")))
+		}
+		return Connect(ctx, config)
+	}
+	admin := must(connect("ca", "user-admin", ""))
+	defer admin.Close()
+	must(admin.Put(ctx, "secret", 1))
+
+	// The token's user may read and write the keys that begin with "open".
+	user := must(connect("ca", "", os.Getenv("SKERRY_TEST_TOKEN")))
+	defer user.Close()
+	must(user.Put(ctx, "open", make([]byte, 1<<20)))
+	expect(t, must(user.Atomic().Put("open", 2).Commit(ctx)).Applied, true)
+	expect(t, read[int](t, user, "open"), 2)
+	_, err := user.Get(ctx, "secret")
+	expectError(t, err, ErrPermissionDenied)
+	expectError(t, user.Delete(ctx, "secret"), ErrPermissionDenied)
+	_, err = user.Atomic().Delete("secret").Commit(ctx)
+	expectError(t, err, ErrPermissionDenied)
+	control(t, "revoke", "token")
+	eventually(t, func() bool { _, err := user.Get(ctx, "open"); return errors.Is(err, ErrUnauthenticated) })
+
+	for _, token := range []string{"", "wrong"} {
+		_, err = connect("ca", "", token)
+		expectError(t, err, ErrUnauthenticated)
+	}
+	_, err = connect("user-admin", "user-admin", "")
+	e := expectError(t, err, ErrPlacementUnavailable)
+	expect(t, !e.Retryable && strings.Contains(e.Message, "unknown authority"), true)
+	_, err = LoadTLS(file("ca"), file("user-admin"), "")
+	expectError(t, err, ErrInvalidArgument)
+}
