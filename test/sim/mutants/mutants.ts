@@ -18,7 +18,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'leadership.peers.quorumMatch()',
     replace: 'core.log.lastIndex()',
     about: 'a leader commits entries that only it has (Raft §5.3)',
-    foundBy: { seed: 1, focus: 'network', steps: 120 },
+    foundBy: { seed: 2, focus: 'network', steps: 120 },
   },
   {
     name: 'acknowledge-before-sync',
@@ -228,7 +228,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const { right: locks, leftRows, boundaryRow } = this.locks.splitAt(engineKey);',
     replace: 'this.locks.splitAt(engineKey); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
     about: 'the new shard of a split does not inherit its locks (INV-49)',
-    foundBy: { seed: 1, focus: 'transactions', steps: 120 },
+    foundBy: { seed: 2, focus: 'transactions', steps: 120 },
   },
   {
     name: 'read-past-a-lock',
@@ -318,7 +318,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
     about: 'a holder that was partitioned or paused continues as if it held its lock',
-    foundBy: { seed: 10, focus: 'locks', steps: 120 },
+    foundBy: { seed: 2, focus: 'locks', steps: 120 },
   },
   {
     name: 'lock-that-waits-for-its-timer',
@@ -327,7 +327,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
     about: 'a holder continues after a stall until a timer reports that its lock is lost',
-    foundBy: { seed: 10, focus: 'locks', steps: 120 },
+    foundBy: { seed: 2, focus: 'locks', steps: 120 },
   },
   {
     name: 'holding-nothing',
@@ -336,7 +336,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 1, focus: 'locks', steps: 400 },
+    foundBy: { seed: 2, focus: 'locks', steps: 400 },
   },
   {
     name: 'wait-for-a-store-that-is-down',

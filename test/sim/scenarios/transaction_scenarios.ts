@@ -134,21 +134,29 @@ export async function scanIsOvertaken(stage: Stage): Promise<void> {
   const pages = Promise.all(keys.map(listKeys));
   await clock.advance(transactionMsMax / 20);
   for (const machine of stores) machine.slowReadMs = 0;
-  await crashAfterCommit(stage, [left, right]);
+  // The stores would resolve the locks of a killed coordinator before the scans continue.
+  const coordinator = await runUntilCommitted(stage, [left, right]);
+  coordinator.stall(2 * transactionMsMax);
   await clock.resolve(Promise.all(keys.map((key) => skerry.set(`${key}-later`, ''))));
   for (const page of await clock.resolve(pages)) {
     if (page.length === 1) throw new SafetyError(`a scan returned ${page.join()} without the write before it`);
   }
+  coordinator.kill();
 }
 
 /** Writes `keys` in a transaction, and kills its coordinator before it has resolved the locks. */
-async function crashAfterCommit({ cluster, client }: Stage, shards: readonly Shard[]): Promise<void> {
+async function crashAfterCommit(stage: Stage, shards: readonly Shard[]): Promise<void> {
+  (await runUntilCommitted(stage, shards)).kill();
+}
+
+/** Writes `keys` in a transaction, and returns its coordinator as soon as the commit record exists. */
+async function runUntilCommitted({ cluster, client }: Stage, shards: readonly Shard[]): Promise<SimClient> {
   const coordinator = new SimClient('coordinator', client.number + 1, cluster.environment, client.prng.nextU32());
   const skerry = await cluster.clock.resolve(connectRaw(coordinator));
   void orNull(skerry.write({ mutations }));
   const hasRecord = (): boolean => listLocks(cluster, shards).some(({ lock }) => lock.primaryKey.length === 0);
   await catchMoment(cluster, hasRecord, 'the transaction is committed');
-  coordinator.kill();
+  return coordinator;
 }
 
 async function expectCommitted({ cluster, client }: Stage): Promise<void> {
