@@ -70,6 +70,15 @@ async function checkGo() {
   rmSync(directory, { recursive: true });
 }
 
+async function checkPython() {
+  if (!hasPrograms('the checks of the Python client', 'ruff', 'mypy')) return;
+  // Both tools find their configuration, and the files to check, from the working directory.
+  const inClient = (command) => ['sh', '-c', `cd clients/python && ${command}`];
+  await check('Python format', inClient('ruff format --check --quiet'));
+  await check('Python lint', inClient('ruff check --quiet'));
+  await check('Python types', inClient('mypy --no-error-summary'));
+}
+
 async function checkAllButLint() {
   await check('format', ['npx', 'prettier', '--check', '--log-level', 'warn', '.']);
   const cSources = execFileSync('git', ['ls-files', 'bench/*.c'], { encoding: 'utf8' }).trim().split('\n');
@@ -97,6 +106,7 @@ async function checkAllButLint() {
   }
   await checkGeneratedCode();
   await checkGo();
+  await checkPython();
 }
 
 // The linter is the slowest check, and reads nothing that the others write.

@@ -1,0 +1,109 @@
+"""Atomic writes with checks, in any number of shards."""
+
+import uuid
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
+
+from skerry._arguments import Duration, to_seconds, to_ttl_ms, to_whole_number
+from skerry._errors import invalid_argument
+from skerry._gateway import Gateway
+from skerry._keys import Key, decode_key, encode_key
+from skerry._limits import ATOMIC_TIMEOUT_MAX, MESSAGE_BYTES_MAX
+from skerry._proto.gateway_pb2 import WriteRequest, WriteResponse
+from skerry._values import encode_counter, encode_value
+
+Builder = TypeVar("Builder", bound="AtomicBuilder")
+
+
+class HeldLock(Protocol):
+    """A lock, or any object with its name and fencing token, which may come from another process."""
+
+    @property
+    def name(self) -> Key: ...
+
+    @property
+    def token(self) -> int: ...
+
+
+@dataclass(frozen=True, slots=True)
+class AtomicResult:
+    """The outcome of an atomic write. It is true if the write was applied."""
+
+    applied: bool
+    revision: int
+    counters: Mapping[Key, int]
+    """The new value of each counter that was incremented."""
+    failed_checks: tuple[Key, ...]
+    """Keys whose checks failed. Others may have failed too."""
+    lost_locks: tuple[Key, ...]
+
+    def __bool__(self) -> bool:
+        return self.applied
+
+
+class AtomicBuilder:
+    """Collects the checks and mutations of an atomic write, which can change each key once."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self._request = WriteRequest(keyspace=gateway.cluster.keyspace)
+
+    def check(self: Builder, key: Key, revision: int | None) -> Builder:
+        """Requires that the entry has this revision, or with None that it does not exist."""
+        expected = 0 if revision is None else to_whole_number(revision, "revision", 0)
+        self._request.checks.add(key=encode_key(key), revision=expected)
+        return self
+
+    def holding(self: Builder, lock: HeldLock) -> Builder:
+        """Requires that the lock is still held with its fencing token."""
+        self._request.holding.add(name=encode_key(lock.name), token=to_whole_number(lock.token, "token", 1))
+        return self
+
+    def put(self: Builder, key: Key, value: object, *, ttl: Duration | None = None) -> Builder:
+        data, tag = encode_value(value)
+        self._request.mutations.add(key=encode_key(key), put=data, tag=tag, ttl_ms=to_ttl_ms(ttl))
+        return self
+
+    def delete(self: Builder, key: Key) -> Builder:
+        self._request.mutations.add(key=encode_key(key), delete=True)
+        return self
+
+    def increment(
+        self: Builder, key: Key, by: int = 1, *, ttl: Duration | None = None, keep_expiry: bool = False
+    ) -> Builder:
+        encode_counter(by, "by")
+        self._request.mutations.add(key=encode_key(key), increment=by, ttl_ms=to_ttl_ms(ttl), keep_expiry=keep_expiry)
+        return self
+
+    def touch(self: Builder, key: Key, ttl: Duration | None) -> Builder:
+        """Sets the TTL of an existing entry, or with None removes it. The revision does not change."""
+        self._request.mutations.add(key=encode_key(key), touch=True, ttl_ms=to_ttl_ms(ttl))
+        return self
+
+    def __bool__(self) -> bool:
+        raise invalid_argument("atomic", "NOT_COMMITTED", "an atomic write has no outcome until you call commit()")
+
+    async def _commit(self, timeout: Duration | None) -> AtomicResult:
+        seconds = self._gateway.cluster.timeout if timeout is None else to_seconds(timeout, "timeout")
+        request = WriteRequest(idempotency_key=str(uuid.uuid4()))
+        request.MergeFrom(self._request)
+        if request.ByteSize() > MESSAGE_BYTES_MAX:
+            message = f"an atomic write can have at most {MESSAGE_BYTES_MAX} bytes: divide it into several"
+            raise invalid_argument("mutations", "BATCH_TOO_LARGE", message)
+        seconds = min(seconds, ATOMIC_TIMEOUT_MAX)
+        response = await self._gateway.call("Write", request, WriteResponse, seconds, is_write=True)
+        results = zip(request.mutations, response.results, strict=False)
+        return AtomicResult(
+            response.applied,
+            response.revision,
+            {decode_key(one.key): result.counter for one, result in results if one.HasField("increment")},
+            tuple(decode_key(request.checks[at].key) for at in response.failed_checks),
+            tuple(decode_key(request.holding[at].name) for at in response.lost_locks),
+        )
+
+
+class AsyncAtomic(AtomicBuilder):
+    async def commit(self, *, timeout: Duration | None = None) -> AtomicResult:
+        """Applies all mutations if all checks pass. Each call is a write of its own."""
+        return await self._commit(timeout)

@@ -1,0 +1,296 @@
+"""The blocking client. Its calls run in an AsyncClient on one background thread, which batches them."""
+
+import asyncio
+import atexit
+import threading
+import weakref
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from typing import Any, Generic, TypeVar
+
+from skerry import _limits as limits
+from skerry._arguments import Duration
+from skerry._async_client import AsyncClient
+from skerry._atomic import AtomicBuilder, AtomicResult
+from skerry._keys import Key
+from skerry._lock import AsyncLock
+from skerry._runtime import Process
+from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch
+from skerry._transport import Tls
+from skerry._values import Entry
+
+T = TypeVar("T")
+
+_loop: asyncio.AbstractEventLoop | None = None
+_loop_lock = threading.Lock()
+_open_clients: set[AsyncClient] = set()
+
+
+def _report_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    # All event loops share gRPC's completion queue. It raises if another loop took an event first, or if an
+    # event belongs to a loop that has been closed. Neither affects a call.
+    is_from_queue = "PollerCompletionQueue" in context["message"]
+    if not (is_from_queue and isinstance(context.get("exception"), (BlockingIOError, RuntimeError))):
+        loop.default_exception_handler(context)
+
+
+def _get_loop() -> asyncio.AbstractEventLoop:
+    global _loop
+    with _loop_lock:
+        if _loop is None:
+            Process.has_used_grpc = True
+            _loop = asyncio.new_event_loop()
+            _loop.set_exception_handler(_report_exception)
+            threading.Thread(target=_loop.run_forever, name="skerry", daemon=True).start()
+        return _loop
+
+
+@atexit.register
+def _close_clients() -> None:
+    """Releases the locks of clients that were not closed, while the background thread still runs."""
+    for client in list(_open_clients):
+        _close(client)
+
+
+def _close(client: AsyncClient) -> None:
+    if _loop is None:
+        # No call has been made. Starting the thread now would prevent a later fork.
+        client._cluster.tasks.is_closed = True
+    elif not Process.is_forked:
+        _run(client.close())
+    _open_clients.discard(client)
+
+
+def _abandon(client: AsyncClient) -> None:
+    """Closes a Client that was collected. It may run in any thread, so it must not wait."""
+    if _loop is None or Process.is_forked:
+        _open_clients.discard(client)
+    elif client in _open_clients:
+        asyncio.run_coroutine_threadsafe(_close_after_locks(client), _loop)
+
+
+async def _close_after_locks(client: AsyncClient) -> None:
+    # A program may acquire a lock for the rest of its life, and keep no reference to it.
+    if client._tenures:
+        await asyncio.wait([tenure.task for tenure in client._tenures])
+    await client.close()
+    _open_clients.discard(client)
+
+
+def _run(coroutine: Coroutine[Any, Any, T]) -> T:
+    if Process.is_forked:
+        coroutine.close()
+        Process.check()
+    future = asyncio.run_coroutine_threadsafe(coroutine, _loop or _get_loop())
+    try:
+        return future.result()
+    finally:
+        # After a KeyboardInterrupt, the call must not continue in the background.
+        future.cancel()
+
+
+async def _next_page(pages: AsyncIterator[list[Entry]]) -> list[Entry] | None:
+    return await anext(pages, None)
+
+
+class Atomic(AtomicBuilder):
+    def __init__(self, owner: "Client") -> None:
+        super().__init__(owner._client._gateway)
+        self._owner = owner
+
+    def commit(self, *, timeout: Duration | None = None) -> AtomicResult:
+        """Applies all mutations if all checks pass. Each call is a write of its own."""
+        return _run(self._commit(timeout))
+
+
+class Subscription(Generic[T]):
+    """An iterator over a watch or a change feed. `with` starts it and closes it. See AsyncSubscription."""
+
+    def __init__(self, owner: "Client", subscription: AsyncSubscription[T]) -> None:
+        self._owner = owner
+        self._subscription = subscription
+
+    def next(self, timeout: Duration | None = None) -> T | None:
+        """Returns the next item, or None if `timeout` seconds pass or the subscription is closed."""
+        return _run(self._subscription.next(timeout))
+
+    def close(self) -> None:
+        """Ends the iteration, also for a thread that is waiting for the next item."""
+        _run(self._subscription.aclose())
+
+    def __iter__(self) -> "Subscription[T]":
+        return self
+
+    def __next__(self) -> T:
+        item = self.next()
+        if item is None:
+            raise StopIteration
+        return item
+
+    def __enter__(self) -> "Subscription[T]":
+        _run(self._subscription.__aenter__())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Lock:
+    """A lock that the background thread keeps alive. `with` acquires and releases it. See AsyncLock."""
+
+    def __init__(self, owner: "Client", lock: AsyncLock) -> None:
+        self.name = lock.name
+        self._owner = owner
+        self._lock = lock
+
+    @property
+    def token(self) -> int:
+        """The fencing token of the latest acquisition. Each holder has a higher one than all before it."""
+        return self._lock.token
+
+    @property
+    def held(self) -> bool:
+        """It becomes false before another client can acquire the lock, even if this process was paused."""
+        return self._lock.held
+
+    def acquire(self, *, wait: bool = True) -> bool:
+        """Waits for the lock. Without `wait`, it returns false if another caller holds the lock."""
+        try:
+            return _run(self._lock.acquire(wait=wait))
+        except (KeyboardInterrupt, SystemExit):
+            # The lock may have been acquired just before the interruption.
+            self.release()
+            raise
+
+    def release(self) -> None:
+        """Releases the lock if it is held. If no store responds, the lock expires after its TTL."""
+        _run(self._lock.release())
+
+    def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Waits until the lock is lost or released. Returns false if `timeout` seconds pass first."""
+        return _run(self._lock.wait_lost(timeout))
+
+    def __enter__(self) -> "Lock":
+        self.acquire()
+        return self
+
+    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        _run(self._lock.__aexit__(error_type))
+
+
+class Client:
+    """A client of one keyspace, which any number of threads can share. AsyncClient describes its calls.
+
+    A write that a KeyboardInterrupt has ended may still be applied.
+    """
+
+    def __init__(
+        self,
+        placement: str | Sequence[str],
+        *,
+        keyspace: str = "default",
+        timeout: Duration = limits.TIMEOUT_DEFAULT,
+        tls: Tls | bool = False,
+        token: str | None = None,
+    ) -> None:
+        self._client = AsyncClient(placement, keyspace=keyspace, timeout=timeout, tls=tls, token=token)
+        _open_clients.add(self._client)
+        # Locks, subscriptions and atomic writes refer to their owner, so that it outlives them.
+        weakref.finalize(self, _abandon, self._client).atexit = False
+
+    def connect(self) -> None:
+        """Finds the keyspace and its routes, so that a wrong address or token is reported now."""
+        _run(self._client.connect())
+
+    def close(self) -> None:
+        """Releases the locks, and fails the unfinished calls with CLIENT_CLOSED."""
+        _close(self._client)
+
+    def __enter__(self) -> "Client":
+        try:
+            self.connect()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def get(self, key: Key, *, timeout: Duration | None = None) -> Entry | None:
+        """Returns the entry, or None if the key does not exist. The read is linearizable."""
+        return _run(self._client.get(key, timeout=timeout))
+
+    def put(self, key: Key, value: object, *, ttl: Duration | None = None, timeout: Duration | None = None) -> int:
+        """Writes a value and returns its revision. Bytes are stored as they are, and other values as JSON."""
+        return _run(self._client.put(key, value, ttl=ttl, timeout=timeout))
+
+    def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """Removes an entry, and returns whether it existed."""
+        return _run(self._client.delete(key, timeout=timeout))
+
+    def increment(
+        self,
+        key: Key,
+        by: int = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_expiry: bool = False,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Adds to a counter, which starts at 0, and returns its new value."""
+        return _run(self._client.increment(key, by, ttl=ttl, keep_expiry=keep_expiry, timeout=timeout))
+
+    def range(
+        self,
+        prefix: Key | None = None,
+        *,
+        start: Key | None = None,
+        end: Key | None = None,
+        after: Key | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+        full_scan: bool = False,
+        timeout: Duration | None = None,
+    ) -> Iterator[Entry]:
+        """Iterates over the entries with a prefix in [start, end). The pages are not one snapshot."""
+        pages = self._client._read_pages(prefix, start, end, after, limit, reverse, keys_only, full_scan, timeout)
+        while (page := _run(_next_page(pages))) is not None:
+            yield from page
+
+    def atomic(self) -> Atomic:
+        """Begins an atomic write, whose keys may be in any shards."""
+        return Atomic(self)
+
+    def watch(
+        self,
+        *keys: Key,
+        prefix: Key | None = None,
+        start: Key | None = None,
+        end: Key | None = None,
+        full_scan: bool = False,
+    ) -> Subscription[list[Change]]:
+        """Delivers the current state of keys or of a range, and then its changes."""
+        return Subscription(self, self._client.watch(*keys, prefix=prefix, start=start, end=end, full_scan=full_scan))
+
+    def changes(
+        self,
+        prefix: Key | None = None,
+        *,
+        start: Key | None = None,
+        end: Key | None = None,
+        after: str | None = None,
+        snapshot: bool = False,
+        transactions: bool = False,
+    ) -> Subscription[ChangeBatch]:
+        """Delivers every change of a range at least once. The keyspace must keep a history."""
+        return Subscription(
+            self,
+            self._client.changes(
+                prefix, start=start, end=end, after=after, snapshot=snapshot, transactions=transactions
+            ),
+        )
+
+    def lock(self, name: Key, *, ttl: Duration = limits.LOCK_TTL_DEFAULT, timeout: Duration | None = None) -> Lock:
+        """Returns a lock that is not yet acquired. It expires `ttl` seconds after its holder has crashed."""
+        return Lock(self, self._client.lock(name, ttl=ttl, timeout=timeout))

@@ -1,0 +1,144 @@
+"""Calls the Gateway service, and fails over between the stores."""
+
+import random
+from collections.abc import AsyncGenerator
+from typing import TypeVar, cast
+
+import grpc
+from google.protobuf.message import Message
+from google.rpc.error_details_pb2 import ErrorInfo
+from google.rpc.status_pb2 import Status
+
+from skerry._cluster import Cluster
+from skerry._errors import ErrorCode, SkerryError, final_error, timeout_error
+from skerry._runtime import back_off, now
+from skerry._store import Store
+from skerry._transport import serialize
+
+Response = TypeVar("Response", bound=Message)
+SERVICE = "/skerry.gateway.v1.Gateway/"
+
+
+class Gateway:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        # Clients start at different stores, and each stays at its store until a call fails there.
+        self._position = random.getrandbits(32)
+
+    def leave(self, store: Store) -> None:
+        if self._current() is store:
+            self._position += 1
+
+    def _current(self) -> Store | None:
+        stores = list(self.cluster.stores.values())
+        return stores[self._position % len(stores)] if stores else None
+
+    async def find_store(self, deadline: float) -> Store:
+        """Returns a connected store, so that a call whose request was never sent is not undetermined."""
+        await self.cluster.open(deadline)
+        problem = "no store has responded"
+        for _ in range(len(self.cluster.stores)):
+            store = self._current()
+            if store is None:
+                break
+            if store.is_connected or (store.problem is None and await store.wait_for_connection(deadline)):
+                return store
+            store.connect()
+            problem = store.problem or problem
+            self.leave(store)
+        self.cluster.look_up(b"")
+        raise SkerryError("STORE_UNAVAILABLE", problem, retryable=True)
+
+    async def call(
+        self, method: str, request: Message, response_type: type[Response], timeout: float, is_write: bool = False
+    ) -> Response:
+        """Makes a unary call. A write must have an idempotency key, because it is retried like a read."""
+        deadline = now() + timeout
+        await self.cluster.open(deadline)
+        call = self._call(method, request, deadline, is_write)
+        return response_type.FromString(await self.cluster.tasks.run(call, is_write))
+
+    async def _call(self, method: str, request: Message, deadline: float, is_write: bool) -> bytes:
+        failover, may_be_applied = Failover(self), False
+        while now() < deadline:
+            try:
+                store = await failover.find_store(deadline)
+                call = store.channel.unary_unary(SERVICE + method, serialize, bytes)
+                return await call(request, timeout=deadline - now(), metadata=self.cluster.transport.metadata)
+            except (grpc.aio.AioRpcError, SkerryError) as cause:
+                error = to_error(cause, is_write)
+            may_be_applied |= error.may_be_applied
+            if not await failover.recover(error, deadline):
+                raise final_error(error, may_be_applied)
+        raise timeout_error(failover.last_error, may_be_applied)
+
+    async def read_stream(
+        self, store: Store, method: str, request: Message, response_type: type[Response]
+    ) -> AsyncGenerator[Response, None]:
+        """Yields the responses of a stream that only ends with an error."""
+        call = store.channel.unary_stream(SERVICE + method, serialize, bytes)
+        stream = call(request, metadata=self.cluster.transport.metadata)
+        try:
+            while isinstance(response := await stream.read(), bytes):
+                yield response_type.FromString(response)
+        finally:
+            stream.cancel()
+        raise SkerryError("STORE_UNAVAILABLE", f"the store at {store.address} closed the stream", retryable=True)
+
+
+class Failover:
+    """The retries of one call or stream."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self.last_error: SkerryError | None = None
+        self._gateway = gateway
+        self._store: Store | None = None
+        self._backoffs = 0
+        self._outdated: set[int] = set()
+
+    async def find_store(self, deadline: float) -> Store:
+        self._store = None
+        self._store = await self._gateway.find_store(deadline)
+        return self._store
+
+    def succeeded(self) -> None:
+        self._backoffs = 0
+
+    async def recover(self, error: SkerryError, deadline: float) -> bool:
+        """Moves on to the next store and backs off. Returns false if the error is final."""
+        self.last_error = error
+        if error.reason == "NO_GATEWAY" and self._store is not None:
+            # During a rolling upgrade, another store may have the service.
+            self._outdated.add(self._store.id)
+            if self._outdated >= {one.id for one in self._gateway.cluster.stores.values() if one.problem is None}:
+                return False
+        elif not (error.retryable or error.may_be_applied) or error.reason == "LOCK_HELD":
+            return False
+        retry_after = float(error.details.get("retry_after_ms", 0)) / 1000
+        if self._store is not None:
+            self._gateway.leave(self._store)
+        await back_off(self._backoffs, deadline, retry_after)
+        self._backoffs += 1
+        return True
+
+
+def to_error(cause: grpc.aio.AioRpcError | SkerryError, is_write: bool = False) -> SkerryError:
+    if isinstance(cause, SkerryError):
+        return cause
+    message = cause.details() or cause.code().name
+    status = (cause.trailing_metadata() or grpc.aio.Metadata()).get("grpc-status-details-bin")
+    for detail in Status.FromString(status).details if isinstance(status, bytes) else ():
+        info = ErrorInfo()
+        if detail.Unpack(info) and info.domain == "skerry":
+            details = dict(info.metadata)
+            return SkerryError(
+                cast(ErrorCode, info.reason),
+                message,
+                may_be_applied=details.pop("may_be_applied", "") == "true",
+                retryable=details.pop("retryable", "") == "true",
+                details=details,
+            )
+    if cause.code() == grpc.StatusCode.UNIMPLEMENTED:
+        message = "the stores do not have the Gateway service, which this call needs: upgrade the cluster"
+        return SkerryError("FAILED_PRECONDITION", message, details={"reason": "NO_GATEWAY"})
+    return SkerryError("STORE_UNAVAILABLE", message, may_be_applied=is_write, retryable=not is_write)

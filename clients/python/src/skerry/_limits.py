@@ -1,0 +1,65 @@
+"""The limits of the client. Times are in seconds."""
+
+# The limits of the stores.
+KEY_BYTES_MAX = 4 * 1024
+VALUE_BYTES_MAX = 8 * 1024 * 1024
+MESSAGE_BYTES_MAX = 64 * 1024 * 1024
+TOKEN_BYTES_MAX = 256
+BIGINT_BYTES_MAX = 127
+TTL_MAX = 100 * 366 * 24 * 3600.0
+# A retry is marked as recent for at most this long after the first attempt.
+RECENT_RETRY_MAX = 180.0
+
+TIMEOUT_DEFAULT = 10.0
+# A longer timeout is most likely a mistake in units.
+TIMEOUT_MAX = 24 * 3600.0
+# Stores keep an idempotency record for an hour, so an atomic write is retried for less than that.
+ATOMIC_TIMEOUT_MAX = 1800.0
+# The backoff, from about one round trip up to a small fraction of an election.
+BACKOFF_FIRST = 0.01
+BACKOFF_MAX = 0.25
+# More redirects than this without a backoff suggest that the leader is changing.
+REDIRECTS_MAX = 3
+
+# The memory of unfinished operations, including their overhead. It allows about 250,000 small ones.
+QUEUED_BYTES_MAX = 256 * 1024 * 1024
+OPERATION_OVERHEAD_BYTES = 1024
+# What may be in flight to one store. It is below the 4,096 sequences that a shard keeps for a session.
+IN_FLIGHT_OPERATIONS_MAX = 2048
+IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
+# The size of a message of the batch stream. One large operation may exceed it.
+BATCH_OPERATIONS_MAX = 256
+BATCH_BYTES_TARGET = 1024 * 1024
+# The resolution of deadlines. One timer for each store costs much less than one for each operation.
+TICK = 0.025
+# How long an operation waits at a store before it is retried at the shard's new leader.
+STRANDED_AFTER = 0.25
+
+# A server that does not acknowledge a ping in time is frozen or unreachable.
+PING_INTERVAL = 1.0
+PING_TIMEOUT = 2.0
+CONNECT_TIMEOUT = 3.0
+RECONNECT_FIRST = 0.25
+RECONNECT_MAX = 2.0
+
+# The timeout of a call to one placement member. It is long enough for an election.
+PLACEMENT_CALL_TIMEOUT = 3.0
+PLACEMENT_MEMBERS_MAX = 32
+MEMBERS_REFRESH_INTERVAL = 30.0
+# The routes that are read when the client connects, for a key without a route, and after a failure.
+INITIAL_ROUTES_MAX = 4096
+LOOKUP_ROUTES_MAX = 128
+REFRESHED_ROUTES_MAX = 8
+# The pause between two lookups of one shard, so that an election does not flood placement.
+REFRESH_PAUSE = 0.1
+RANGE_PAGE_ENTRIES = 1000
+# The keys that a watch remembers, to find the deletions that it missed while it was disconnected.
+WATCHED_KEYS_MAX = 2_000_000
+
+LOCK_TTL_DEFAULT = 15.0
+LOCK_TTL_MIN = 1.0
+# A lock is confirmed after this share of its TTL. It moves to another store if a response takes as long.
+LOCK_CONFIRM_SHARE = 1 / 8
+LOCK_CONFIRM_TIMEOUT_MIN = 0.25
+# How long the client tries to release a lock before it leaves the lock to expire.
+LOCK_RELEASE_TIMEOUT = 3.0

@@ -1,0 +1,253 @@
+"""A lock that a store holds for this client, for as long as a stream of the Gateway service is open.
+
+The client trusts only confirmations. Each says for how long the lock cannot expire, counted from the time at
+which its request was sent. Within that time, the client can resume the lock at another store.
+"""
+
+import asyncio
+import math
+from contextlib import suppress
+from typing import TypeAlias
+
+import grpc
+from google.protobuf.message import Message
+
+from skerry import _limits as limits
+from skerry._arguments import Duration, to_seconds, to_wait
+from skerry._errors import SkerryError, closed_error, invalid_argument
+from skerry._gateway import SERVICE, Failover, Gateway, to_error
+from skerry._keys import Key, encode_key
+from skerry._proto.gateway_pb2 import AcquireLock, LockRequest, LockResponse
+from skerry._runtime import Process, now, shared_result, wait_until
+from skerry._store import Store
+
+_Call: TypeAlias = "grpc.aio.StreamStreamCall[Message, LockResponse]"
+
+
+def _lost_error(cause: str) -> SkerryError:
+    return SkerryError("ABORTED", f"the lock was lost: {cause}", details={"reason": "LOCK_LOST"})
+
+
+class _Stream:
+    """A lock stream that is always being read, so that its end is noticed at once."""
+
+    def __init__(self, gateway: Gateway, store: Store) -> None:
+        self._address = store.address
+        self._call: _Call = store.channel.stream_stream(
+            SERVICE + "Lock", LockRequest.SerializeToString, LockResponse.FromString
+        )(metadata=gateway.cluster.transport.metadata)
+        self._responses: asyncio.Queue[LockResponse] = asyncio.Queue()
+        self._tasks = gateway.cluster.tasks
+        self.ended = self._tasks.spawn(self._read())
+
+    async def _read(self) -> None:
+        try:
+            while isinstance(response := await self._call.read(), LockResponse):
+                self._responses.put_nowait(response)
+        except grpc.aio.AioRpcError as cause:
+            raise to_error(cause) from None
+
+    async def _exchange(self, request: LockRequest) -> LockResponse:
+        with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # The reader reports why it ended.
+            await self._call.write(request)
+        return await self._responses.get()
+
+    async def send(self, request: LockRequest, deadline: float, *interruptions: asyncio.Future[None]) -> LockResponse:
+        exchange = self._tasks.spawn(self._exchange(request))
+        try:
+            await wait_until(deadline, exchange, self.ended, *interruptions)
+            if exchange.done() and not exchange.cancelled():
+                return exchange.result()
+            raise self.to_error()
+        finally:
+            exchange.cancel()
+
+    def to_error(self) -> SkerryError:
+        error = self.ended.exception() if self.ended.done() and not self.ended.cancelled() else None
+        if isinstance(error, SkerryError):
+            return error
+        return SkerryError("STORE_UNAVAILABLE", f"the store at {self._address} did not respond", retryable=True)
+
+    async def release(self, deadline: float) -> None:
+        try:
+            await self.send(LockRequest(release=True), deadline)
+        except SkerryError:
+            # A release has no response. The store ends the stream with OK.
+            if not self.ended.done() or self.ended.cancelled() or self.ended.exception() is not None:
+                raise
+
+    def close(self) -> None:
+        self.ended.cancel()
+        self._call.cancel()
+
+
+class Tenure:
+    """One acquisition of a lock, from the wait until the release or the loss."""
+
+    def __init__(self, gateway: Gateway, request: AcquireLock, tenures: "set[Tenure]") -> None:
+        loop = asyncio.get_running_loop()
+        self.token = 0
+        self.failover = Failover(gateway)
+        self.acquired: asyncio.Future[None] = loop.create_future()
+        self._released: asyncio.Future[None] = loop.create_future()
+        self._gateway = gateway
+        self._request = request
+        self._valid_until = math.inf
+        self._is_over = False
+        self.task = gateway.cluster.tasks.spawn(self._run())
+        tenures.add(self)
+        self.task.add_done_callback(lambda _: tenures.discard(self))
+
+    def is_held(self) -> bool:
+        """Any thread may call it. Once it has found the lock expired, no later confirmation revives it."""
+        if now() >= self._valid_until:
+            self._is_over = True
+        return self.acquired.done() and not self._is_over and not self._released.done()
+
+    def release(self) -> None:
+        if not self._released.done():
+            self._released.set_result(None)
+            self._valid_until = min(self._valid_until, now() + limits.LOCK_RELEASE_TIMEOUT)
+
+    async def _run(self) -> None:
+        try:
+            while not self._released.done() or self.acquired.done():
+                if self._is_over or now() >= self._valid_until:
+                    raise _lost_error("no store confirmed it in time")
+                try:
+                    await self._hold_at(await self.failover.find_store(self._valid_until))
+                    return
+                except SkerryError as error:
+                    # A lock that was lost before its first confirmation was never reported as acquired.
+                    can_restart = error.reason == "LOCK_LOST" and not self.acquired.done()
+                    if not can_restart and not await self.failover.recover(error, self._valid_until):
+                        raise
+        finally:
+            self._is_over = True
+
+    async def _hold_at(self, store: Store) -> None:
+        """Acquires or resumes the lock, and returns once it is released."""
+        interval = self._request.ttl_ms / 1000 * limits.LOCK_CONFIRM_SHARE
+        stream = _Stream(self._gateway, store)
+        try:
+            # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
+            interruptions = [] if self.acquired.done() else [self._released]
+            token = (await stream.send(LockRequest(acquire=self._request), self._valid_until, *interruptions)).token
+            while not self._released.done():
+                sent_at = now()
+                timeout = max(interval, limits.LOCK_CONFIRM_TIMEOUT_MIN if self.token else limits.CONNECT_TIMEOUT)
+                response = await stream.send(LockRequest(confirm=True), min(self._valid_until, sent_at + timeout))
+                self._extend(token, sent_at + response.valid_for_ms / 1000)
+                await wait_until(min(self._valid_until, sent_at + interval), self._released, stream.ended)
+                if stream.ended.done():
+                    raise stream.to_error()
+            await stream.release(self._valid_until)
+        finally:
+            stream.close()
+
+    def _extend(self, token: int, valid_until: float) -> None:
+        self.failover.succeeded()
+        if self._released.done():
+            return
+        if self.acquired.done():
+            if not self.is_held():
+                raise _lost_error("no store confirmed it in time")
+            self._valid_until = max(self._valid_until, valid_until)
+        elif valid_until > now():
+            self.token = self._request.resume_token = token
+            self._valid_until = valid_until
+            self.acquired.set_result(None)
+
+
+class AsyncLock:
+    """A lock that is shared with the clients of all languages. `async with` acquires and releases it.
+
+    It is not reentrant, and one object serves one holder at a time.
+    """
+
+    def __init__(
+        self, gateway: Gateway, tenures: set[Tenure], name: Key, ttl: Duration, timeout: Duration | None
+    ) -> None:
+        self.name = name
+        self._gateway = gateway
+        self._tenures = tenures
+        self._encoded_name = encode_key(name)
+        self._ttl = to_seconds(ttl, "ttl")
+        if self._ttl < limits.LOCK_TTL_MIN:
+            message = f"the ttl of a lock must be at least {limits.LOCK_TTL_MIN:.0f} second, to outlast an election"
+            raise invalid_argument("ttl", "OUT_OF_RANGE", message)
+        self._timeout = math.inf if timeout is None else to_seconds(timeout, "timeout")
+        self._tenure: Tenure | None = None
+        self._is_in_use = False
+
+    @property
+    def token(self) -> int:
+        """The fencing token of the latest acquisition. Each holder has a higher one than all before it."""
+        if self._tenure is None or self._tenure.token == 0:
+            raise invalid_argument("lock", "NOT_ACQUIRED", "the lock has no token yet: acquire it first")
+        return self._tenure.token
+
+    @property
+    def held(self) -> bool:
+        """It becomes false before another client can acquire the lock, even if this process was paused."""
+        return self._tenure is not None and self._tenure.is_held() and not Process.is_forked
+
+    async def acquire(self, *, wait: bool = True) -> bool:
+        """Waits for the lock. Without `wait`, it returns false if another caller holds the lock.
+
+        It raises DEADLINE_EXCEEDED after the lock's timeout.
+        """
+        if self._is_in_use:
+            message = "this lock object is in use: release it first, or call lock() once for each holder"
+            raise invalid_argument("lock", "ALREADY_ACQUIRED", message)
+        cluster = self._gateway.cluster
+        deadline = now() + (cluster.timeout if self._timeout == math.inf and not wait else self._timeout)
+        request = AcquireLock(
+            keyspace=cluster.keyspace, name=self._encoded_name, ttl_ms=round(self._ttl * 1000), no_wait=not wait
+        )
+        self._is_in_use, self._tenure = True, None
+        try:
+            await cluster.open(min(deadline, now() + cluster.timeout))
+            tenure = self._tenure = Tenure(self._gateway, request, self._tenures)
+            await wait_until(deadline, tenure.acquired, tenure.task)
+            if tenure.acquired.done():
+                return True
+            if tenure.task.done():
+                shared_result(tenure.task)
+                raise closed_error()
+            cause = tenure.failover.last_error
+            message = f"the lock could not be acquired in time{'' if cause is None else f' (last failure: {cause})'}"
+            raise SkerryError("DEADLINE_EXCEEDED", message, retryable=True)
+        except BaseException as error:
+            self._is_in_use = False
+            if self._tenure is not None:
+                self._tenure.release()
+            if isinstance(error, SkerryError) and error.reason == "LOCK_HELD":
+                return False
+            raise
+
+    async def release(self) -> None:
+        """Releases the lock if it is held. If no store responds, the lock expires after its TTL."""
+        self._gateway.cluster.tasks.check_loop()
+        self._is_in_use = False
+        if self._tenure is not None:
+            self._tenure.release()
+            await wait_until(now() + limits.LOCK_RELEASE_TIMEOUT, self._tenure.task)
+
+    async def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Waits until the lock is lost or released. Returns false if `timeout` seconds pass first."""
+        self._gateway.cluster.tasks.check_loop()
+        deadline = now() + to_wait(timeout)
+        if self._tenure is not None and self.held:
+            await wait_until(deadline, self._tenure.task)
+        return not self.held
+
+    async def __aenter__(self) -> "AsyncLock":
+        await self.acquire()
+        return self
+
+    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        was_lost = self._is_in_use and not self.held
+        await self.release()
+        if was_lost and error_type is None:
+            raise _lost_error("another client may have held it before the block ended")

@@ -1,0 +1,192 @@
+"""Runs an operation on one key: it chooses the store, learns from failures, and retries."""
+
+import asyncio
+
+from skerry import _limits as limits
+from skerry._cluster import Cluster
+from skerry._errors import SkerryError, closed_error, final_error, timeout_error
+from skerry._keys import hash_prefix
+from skerry._proto.kv_pb2 import BatchResult, WriteCommand
+from skerry._retry import RULES, Failure, classify
+from skerry._routes import Shard
+from skerry._runtime import Process, back_off, now
+from skerry._session import Session
+from skerry._store import Store
+
+
+class Retries:
+    """The state of an operation that has not succeeded at once."""
+
+    __slots__ = ("attempts", "backoffs", "failure", "may_be_applied", "redirects")
+
+    def __init__(self) -> None:
+        self.attempts = self.backoffs = self.redirects = 0
+        self.may_be_applied = False
+        self.failure: Failure | None = None
+
+
+_FIRST_ATTEMPT = Retries()
+
+
+class Router:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._session = Session()
+        self._allocation: asyncio.Task[None] | None = None
+        self._queued_bytes = 0
+
+    async def execute(self, key: bytes, write: WriteCommand | None, size: int, timeout: float) -> BatchResult:
+        """Applies a write to the key, or without one reads the key. `size` is that of the written value."""
+        cluster, session = self._cluster, self._session
+        deadline = now() + timeout
+        if not cluster.is_open or cluster.tasks.loop is not asyncio.get_running_loop() or Process.is_forked:
+            await cluster.open(deadline)
+        size += len(key) + limits.OPERATION_OVERHEAD_BYTES
+        if self._queued_bytes + size > limits.QUEUED_BYTES_MAX:
+            message = "too many operations are queued in this client: await some of them"
+            raise SkerryError("CLIENT_OVERLOADED", message, retryable=True)
+        sort_key = hash_prefix(key) + key if cluster.is_hashed else key
+        state, admitted_at = _FIRST_ATTEMPT, None
+        sequence, numbered_at = 0, 0.0
+        self._queued_bytes += size
+        try:
+            if write is not None and session.id == 0:
+                await self._open_session(deadline)
+            while True:
+                shard = cluster.routes.find(sort_key)
+                store = None if shard is None else cluster.stores.get(shard.leader)
+                if shard is not None and (store is None or store.problem is not None):
+                    store = self._choose_store(shard, state.attempts)
+                if shard is None or store is None:
+                    state = Retries() if state is _FIRST_ATTEMPT else state
+                    await self._wait_for_route(sort_key, state, deadline)
+                # A retry does not queue, because its shard remembers only a limited number of later writes.
+                elif store.is_full() and store is not admitted_at and not state.may_be_applied:
+                    admitted_at = store if await store.wait_for_capacity(size, deadline) else None
+                else:
+                    if write is not None:
+                        if sequence == 0:
+                            sequence, numbered_at = session.begin(shard, sort_key), now()
+                        self._stamp(write, shard, sequence, numbered_at, state.may_be_applied)
+                    outcome = await store.send(shard, key if write is None else write, size, deadline)
+                    if not isinstance(outcome, Failure) and outcome.HasField("get" if write is None else "write"):
+                        if shard.leader == 0:
+                            shard.leader = store.id
+                        return outcome
+                    state, admitted_at = Retries() if state is _FIRST_ATTEMPT else state, None
+                    failure = _record_failure(outcome, state, is_write=write is not None)
+                    if not state.may_be_applied:
+                        # The next attempt may go to a shard whose acked_below has passed this sequence.
+                        session.finish(sequence)
+                        sequence = 0
+                    await self._recover(failure, sort_key, shard, store, state, deadline)
+                if not cluster.is_open:
+                    await cluster.open(deadline)
+                if now() >= deadline:
+                    raise timeout_error(state.failure and state.failure.to_error(), state.may_be_applied)
+        except SkerryError as error:
+            if error.may_be_applied or not state.may_be_applied:
+                raise
+            if error.code == "CLIENT_CLOSED":
+                raise closed_error(may_be_applied=True) from None
+            raise final_error(error, may_be_applied=True) from error.__cause__
+        finally:
+            self._queued_bytes -= size
+            if sequence:
+                session.finish(sequence)
+
+    def _stamp(self, write: WriteCommand, shard: Shard, sequence: int, numbered_at: float, is_retry: bool) -> None:
+        write.session_id = self._session.id
+        write.sequence = sequence
+        write.acked_below = self._session.acked_below(shard)
+        write.shard_version = shard.version
+        if is_retry:
+            write.retry = True
+            write.is_recent = now() - numbered_at <= limits.RECENT_RETRY_MAX
+
+    async def _open_session(self, deadline: float) -> None:
+        async def allocate() -> None:
+            self._session.id = await self._cluster.placement.allocate_session(deadline)
+
+        while self._session.id == 0:
+            if now() >= deadline:
+                raise timeout_error(self._cluster.placement.unavailable_error(), may_be_applied=False)
+            if self._allocation is None or self._allocation.done():
+                self._allocation = self._cluster.tasks.spawn(allocate())
+            await self._cluster.join(self._allocation, deadline)
+
+    def _choose_store(self, shard: Shard, attempts: int) -> Store | None:
+        """Tries the voters in turn. A lost store reconnects in the background, and is the last resort."""
+        voters = [store for store_id in shard.voters if (store := self._cluster.stores.get(store_id))]
+        for store in voters:
+            if store.problem is not None:
+                shard.forget_leader(store.id)
+                store.connect()
+        if shard.leader != 0 and shard.leader not in self._cluster.stores:
+            self._cluster.look_up(shard.start)
+        candidates = [store for store in voters if store.problem is None] or voters
+        return candidates[attempts % len(candidates)] if candidates else None
+
+    async def _wait_for_route(self, key: bytes, state: Retries, deadline: float) -> None:
+        cluster = self._cluster
+        await cluster.join(cluster.look_up(key), deadline)
+        shard = cluster.routes.find(key)
+        if shard is None or not any(store_id in cluster.stores for store_id in shard.voters):
+            state.failure = Failure("placement_unavailable", "placement has not provided a route for the key")
+            await back_off(state.backoffs, deadline)
+            state.backoffs += 1
+
+    async def _recover(
+        self, failure: Failure, key: bytes, shard: Shard, store: Store, state: Retries, deadline: float
+    ) -> None:
+        """Updates the routes, and backs off unless another store or route is worth trying at once."""
+        if RULES[failure.kind].action in ("redirect", "refresh"):
+            self._learn(failure, shard, store)
+            has_alternative = (
+                self._cluster.routes.find(key) is not shard
+                or failure.kind in ("connection_lost", "unreachable")
+                or (shard.leader not in (0, store.id) and self._is_reachable(shard.leader))
+            )
+            if has_alternative and state.redirects < limits.REDIRECTS_MAX:
+                state.redirects += 1
+                return
+            # The operation does not wait for the lookup, so it can succeed while placement is down.
+            self._cluster.look_up(shard.start)
+        retry_after_ms = 0 if failure.reply is None else failure.reply.server_is_busy.retry_after_ms
+        if retry_after_ms and now() + retry_after_ms / 1000 >= deadline and not state.may_be_applied:
+            raise failure.to_error()
+        await back_off(state.backoffs, deadline, at_least=retry_after_ms / 1000)
+        state.backoffs += 1
+        state.redirects = 0
+
+    def _is_reachable(self, store_id: int) -> bool:
+        store = self._cluster.stores.get(store_id)
+        return store is not None and store.problem is None
+
+    def _learn(self, failure: Failure, shard: Shard, store: Store) -> None:
+        reply = failure.reply
+        if reply is not None and failure.kind == "epoch_not_match":
+            for current in reply.epoch_not_match.current_shards:
+                self._cluster.routes.add_shard(current)
+        elif failure.kind == "key_not_in_shard":
+            self._cluster.routes.remove(shard)
+        else:
+            shard.forget_leader(store.id)
+            if reply is not None and failure.kind == "not_leader" and reply.not_leader.leader_store_id != store.id:
+                shard.learn_leader(reply.not_leader.leader_store_id, reply.not_leader.term)
+            elif reply is not None and failure.kind == "undetermined":
+                shard.learn_leader(reply.undetermined.leader_store_id, shard.term)
+
+
+def _record_failure(outcome: BatchResult | Failure, state: Retries, is_write: bool) -> Failure:
+    """Raises the failure if it is final."""
+    failure = state.failure = outcome if isinstance(outcome, Failure) else classify(outcome.error)
+    rule = RULES[failure.kind]
+    state.attempts += 1
+    if failure.kind == "session_expired" and is_write and not state.may_be_applied:
+        # The shard rejected the only attempt with this sequence, so the write can take a new one.
+        return failure
+    state.may_be_applied |= is_write and rule.may_be_applied
+    if rule.action == "fail":
+        raise failure.to_error()
+    return failure

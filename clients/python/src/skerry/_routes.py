@@ -1,0 +1,92 @@
+"""The route cache: sorted, disjoint ranges of sort keys, which in a hash keyspace begin with the hash.
+
+Lookups and errors arrive in any order, so an older epoch or term never replaces a newer one.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import deque
+from dataclasses import dataclass
+
+from skerry._proto import kv_pb2
+
+
+@dataclass(slots=True, eq=False)
+class Shard:
+    """A shard at one epoch. Once it has left the cache, it never returns."""
+
+    id: int
+    start: bytes
+    end: bytes
+    """Empty for the end of the keyspace."""
+    version: int
+    conf_ver: int
+    voters: tuple[int, ...]
+    leader: int = 0
+    """The store of the leader, or 0 if it is unknown."""
+    term: int = 0
+    sequences: deque[int] | None = None
+    """It belongs to the Session."""
+
+    def contains(self, key: bytes) -> bool:
+        return self.start <= key and (key < self.end or not self.end)
+
+    def learn_leader(self, store_id: int, term: int) -> None:
+        """A term has one leader, so a report for the known term only fills in a missing one."""
+        if term > self.term or (term == self.term and self.leader == 0):
+            self.term = term
+            self.leader = store_id if store_id in self.voters else 0
+
+    def forget_leader(self, store_id: int) -> None:
+        if self.leader == store_id:
+            self.leader = 0
+
+
+class Routes:
+    def __init__(self) -> None:
+        self._starts: list[bytes] = []
+        self._shards: list[Shard] = []
+
+    def find(self, key: bytes) -> Shard | None:
+        at = bisect_right(self._starts, key)
+        if at == 0:
+            return None
+        shard = self._shards[at - 1]
+        return shard if key < shard.end or not shard.end else None
+
+    def find_start(self, key: bytes) -> bytes:
+        """Returns the start of the shard, or of the gap between shards, that contains the key."""
+        at = bisect_right(self._starts, key)
+        if at == 0:
+            return b""
+        shard = self._shards[at - 1]
+        return shard.start if shard.contains(key) else shard.end
+
+    def add_route(self, route: kv_pb2.ShardRoute) -> None:
+        self.add_shard(route.shard)
+        shard = self.find(route.shard.start_key)
+        if shard is not None and shard.id == route.shard.shard_id:
+            shard.learn_leader(route.leader_store_id, route.term)
+
+    def add_shard(self, message: kv_pb2.Shard) -> None:
+        start, end, epoch = message.start_key, message.end_key, message.epoch
+        first = bisect_left(self._starts, self.find_start(start))
+        last = bisect_left(self._starts, end) if end else len(self._starts)
+        replaced = self._shards[first:last]
+        # A split or merge increases the version of every shard involved.
+        for old in replaced:
+            is_same = old.id == message.shard_id and old.version == epoch.version
+            if (old.conf_ver >= epoch.conf_ver) if is_same else (old.version >= epoch.version):
+                return
+        voters = tuple(one.store_id for one in message.replicas if one.role != kv_pb2.REPLICA_ROLE_LEARNER)
+        shard = Shard(message.shard_id, start, end, epoch.version, epoch.conf_ver, voters)
+        if replaced:
+            # After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
+            parent = next((old for old in replaced if old.id == shard.id), replaced[0])
+            shard.learn_leader(parent.leader, parent.term if parent.id == shard.id else 0)
+        self._shards[first:last] = [shard]
+        self._starts[first:last] = [start]
+
+    def remove(self, shard: Shard) -> None:
+        if self.find(shard.start) is shard:
+            at = bisect_left(self._starts, shard.start)
+            del self._starts[at], self._shards[at]

@@ -1,0 +1,126 @@
+"""The blocking client with a real cluster. Each test runs in a process of its own."""
+
+import os
+import subprocess
+import sys
+import textwrap
+
+from clusters import REPOSITORY, TIMEOUT, Cluster
+
+
+def run_program(cluster: Cluster, code: str) -> list[str]:
+    """Returns the printed lines. The program must exit normally, and write nothing to stderr."""
+    preamble = f"import asyncio, os, signal, skerry\nplacement = {cluster.placement!r}\n"
+    preamble += f"kv = skerry.Client(placement, keyspace='ordered', timeout={TIMEOUT})\n"
+    result = subprocess.run(
+        [sys.executable, "-W", "ignore::DeprecationWarning", "-c", preamble + textwrap.dedent(code)],
+        env={**os.environ, "PYTHONPATH": str(REPOSITORY / "clients" / "python" / "src")},
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+    )
+    assert (result.returncode, result.stderr) == (0, "")
+    return result.stdout.splitlines()
+
+
+def test_threads_share_a_client(cluster: Cluster) -> None:
+    code = """
+        from concurrent.futures import ThreadPoolExecutor
+
+        def add(number):
+            kv.increment("threads/counter")
+            with kv.lock("threads", ttl=600):
+                entry = kv.get("threads/sum")
+                kv.put("threads/sum", number + (entry.value if entry else 0))
+
+        with kv, ThreadPoolExecutor(8) as pool, kv.watch("threads/sum") as watch, kv.changes("threads/") as feed:
+            list(pool.map(add, range(16)))
+            print([(entry.key, entry.value) for entry in kv.range("threads/")])
+            print(any(changes[0].entry and changes[0].entry.value == 120 for changes in watch))
+            print(any(batch.changes for batch in feed))
+            waiting = pool.submit(list, watch)
+            watch.close()
+            print(waiting.result(), kv.delete("threads/sum"))
+    """
+    assert run_program(cluster, code) == ["[('threads/counter', 16), ('threads/sum', 120)]", "True", "True", "[] True"]
+
+
+def test_an_interrupt_ends_a_wait_and_an_exit_releases_the_locks(cluster: Cluster) -> None:
+    code = """
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        first, watch = kv.lock("interrupt", ttl=600), kv.watch("interrupt")
+        first.acquire()
+        next(watch)
+        for wait in (kv.lock("interrupt", ttl=5).acquire, watch.next):
+            try:
+                signal.setitimer(signal.ITIMER_REAL, 0.3)
+                wait()
+            except KeyboardInterrupt:
+                print("interrupted")
+        first.release()
+        print(kv.lock("interrupt", ttl=600).acquire())
+    """
+    assert run_program(cluster, code) == ["interrupted", "interrupted", "True"]
+    assert run_program(cluster, "print(kv.lock('interrupt').acquire())") == ["True"]
+
+
+def test_a_client_works_after_a_fork_only_if_it_has_not_connected(cluster: Cluster) -> None:
+    code = """
+        for _ in range(2):
+            if os.fork() == 0:
+                for client in (kv, skerry.Client(placement)):
+                    try:
+                        print(client.get("fork"), flush=True)
+                    except skerry.SkerryError as error:
+                        print(error.reason, flush=True)
+                raise SystemExit
+            print(os.wait()[1], kv.get("fork"), flush=True)
+    """
+    assert run_program(cluster, code) == ["None", "None", "0 None", "FORKED", "FORKED", "0 None"]
+
+
+def test_children_that_make_no_call_can_be_forked(cluster: Cluster) -> None:
+    code = """
+        import subprocess
+
+        for _ in range(30):
+            kv.get("fork")
+            # With preexec_fn, subprocess makes a full fork, as multiprocessing does.
+            print(subprocess.run(["true"], preexec_fn=os.getpid).returncode)
+    """
+    assert run_program(cluster, code) == ["0"] * 30
+
+
+def test_both_clients_and_several_event_loops_work_in_one_process(cluster: Cluster) -> None:
+    code = """
+        async def main():
+            async with skerry.AsyncClient(placement, keyspace="ordered", timeout=120) as other:
+                for _ in range(50):
+                    await asyncio.gather(other.increment("loops"), asyncio.to_thread(kv.increment, "loops"))
+
+        for _ in range(2):
+            asyncio.run(main())
+            print(kv.get("loops").value)
+    """
+    assert run_program(cluster, code) == ["100", "200"]
+
+
+def test_a_client_without_references_is_closed_unless_it_holds_a_lock(cluster: Cluster) -> None:
+    code = """
+        import gc, time
+
+        def connect():
+            return skerry.Client(placement, keyspace="ordered", timeout=120)
+
+        connect().lock("unreferenced", ttl=600).acquire()
+        watch, write, dropped = connect().watch("unreferenced"), connect().atomic(), connect()
+        dropped.connect()
+        tasks = dropped._client._cluster.tasks
+        del dropped
+        while not tasks.is_closed:
+            gc.collect()
+            time.sleep(0.01)
+        print(kv.lock("unreferenced").acquire(wait=False))
+        print(write.put("unreferenced", 1).commit().applied, next(watch)[0].entry.value)
+    """
+    assert run_program(cluster, code) == ["False", "True 1"]

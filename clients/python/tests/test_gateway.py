@@ -1,0 +1,154 @@
+"""How the client continues calls of the Gateway service, with scripted responses."""
+
+import asyncio
+from datetime import timedelta
+
+import grpc
+import pytest
+from clusters import TIMEOUT, raises
+from fake_cluster import FakeCluster, Stream
+
+import skerry
+from skerry import _limits as limits
+from skerry._proto import gateway_pb2 as pb
+
+BROKEN = grpc.StatusCode.UNAVAILABLE
+
+
+def put(key: bytes, revision: int) -> pb.Change:
+    entry = pb.Entry(key=key, revision=revision)
+    return pb.Change(type=pb.CHANGE_TYPE_PUT, key=key, revision=revision, entry=entry)
+
+
+def deletion(key: bytes) -> pb.Change:
+    return pb.Change(type=pb.CHANGE_TYPE_DELETE, key=key)
+
+
+async def respond(fake: FakeCluster, *streams: list[object]) -> Stream:
+    for responses in streams:
+        stream = await fake.next_call()
+        for response in responses:
+            stream.send(pb.WatchResponse(changes=response) if isinstance(response, list) else response)
+    return stream
+
+
+async def take(watch: skerry.AsyncSubscription[list[skerry.Change]], count: int) -> list[list[str]]:
+    return [[f"{change.type} {change.key!s}" for change in await anext(watch)] for _ in range(count)]
+
+
+async def test_an_atomic_write_is_retried_with_the_same_idempotency_key(fake: FakeCluster) -> None:
+    write, keys = fake.client.atomic().put("a", 1), []
+    for attempts in (2, 1):
+        commit = asyncio.create_task(write.commit())
+        for _ in range(attempts - 1):
+            keys.append((await (await respond(fake, [BROKEN])).receive()).idempotency_key)
+        stream = await respond(fake, [pb.WriteResponse(applied=True), grpc.StatusCode.OK])
+        keys.append((await stream.receive()).idempotency_key)
+        assert await commit
+    assert keys[0] == keys[1] != keys[2]
+    with raises("INVALID_ARGUMENT", "NOT_COMMITTED"):
+        bool(write)
+
+
+async def test_a_cluster_without_the_service_is_reported(fake: FakeCluster) -> None:
+    with raises("FAILED_PRECONDITION", "NO_GATEWAY", match="upgrade"):
+        await anext(fake.client.range())
+
+
+async def test_a_resumed_watch_of_a_range_delivers_only_what_it_missed(fake: FakeCluster) -> None:
+    first = [[put(b"a", 1), put(b"b", 1), put(b"c", 1)], [], BROKEN]
+    second = [[put(b"a", 1)], BROKEN]
+    third: list[object] = [[put(b"a", 1), put(b"c", 2)], [], [deletion(b"a")]]
+    batches, _ = await asyncio.gather(take(fake.client.watch(start="a"), 5), respond(fake, first, second, third))
+    assert batches == [["put a", "put b", "put c"], [], ["put c"], ["delete b"], ["delete a"]]
+
+
+async def test_a_resumed_watch_of_keys_delivers_only_what_it_missed(fake: FakeCluster) -> None:
+    first = [[put(b"a", 1), deletion(b"b")], BROKEN]
+    second: list[object] = [[deletion(b"b"), deletion(b"a")]]
+    batches, stream = await asyncio.gather(take(fake.client.watch("a", "b"), 2), respond(fake, first, second))
+    assert batches == [["put a", "delete b"], ["delete a"]]
+    # The last reference to the watch is gone.
+    await asyncio.wait_for(stream.ended.wait(), TIMEOUT)
+
+
+async def test_a_watch_remembers_a_limited_number_of_keys(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "WATCHED_KEYS_MAX", 1)
+    with raises("CLIENT_OVERLOADED"):
+        await asyncio.gather(take(fake.client.watch(start="a"), 1), respond(fake, [[put(b"a", 1), put(b"b", 1)]]))
+
+
+async def test_a_cancelled_wait_does_not_end_a_watch(fake: FakeCluster) -> None:
+    watch = fake.client.watch("a")
+    _, stream = await asyncio.gather(take(watch, 1), respond(fake, [[deletion(b"a")]]))
+    with pytest.raises(asyncio.TimeoutError):
+        await asyncio.wait_for(anext(watch), 0.01)
+    for timeout in (0.01, timedelta(milliseconds=10), 0):
+        assert await watch.next(timeout) is None
+    stream.send(pb.WatchResponse(changes=[put(b"a", 1)]))
+    assert await take(watch, 1) == [["put a"]]
+    waiting = asyncio.create_task(watch.next())
+    await asyncio.sleep(0)
+    await watch.aclose()
+    assert await waiting is None
+
+
+async def test_a_feed_resumes_after_its_last_whole_batch(fake: FakeCluster) -> None:
+    part = pb.ChangesResponse(changes=[put(b"a", 1)], continues=True)
+    first = [pb.ChangesResponse(cursor="one"), part, BROKEN]
+    responding = asyncio.create_task(
+        respond(fake, first, [part, pb.ChangesResponse(changes=[put(b"b", 1)], cursor="two")])
+    )
+    async with fake.client.changes() as feed:
+        batches = [await anext(feed), await anext(feed)]
+    assert [(batch.cursor, len(batch.changes)) for batch in batches] == [("one", 0), ("two", 2)]
+    assert (await (await responding).receive()).after == "one"
+
+
+async def grant(fake: FakeCluster, token: int, resume_token: int = 0) -> Stream:
+    """Responds to a request for a lock, and waits for its first `confirm`."""
+    stream = await fake.next_call()
+    assert (await stream.receive()).acquire.resume_token == resume_token
+    stream.send(pb.LockResponse(token=token))
+    assert (await stream.receive()).confirm
+    return stream
+
+
+async def test_only_a_confirmed_lock_is_resumed(fake: FakeCluster) -> None:
+    lock = fake.client.lock("a", ttl=3600)
+    acquire = asyncio.create_task(lock.acquire())
+    (await grant(fake, 5)).send(BROKEN)
+    stream = await grant(fake, 6)
+    assert not acquire.done()
+    stream.send(pb.LockResponse(token=6, valid_for_ms=2_000_000))
+    assert await acquire
+    stream.send(BROKEN)
+    stream = await grant(fake, 6, resume_token=6)
+    stream.send(pb.LockResponse(token=6, valid_for_ms=2_000_000))
+    assert (lock.held, lock.token) == (True, 6)
+    release = asyncio.create_task(lock.release())
+    assert (await stream.receive()).release
+    assert not lock.held
+    stream.send(grpc.StatusCode.OK)
+    await release
+
+
+async def test_a_lock_is_lost_when_its_confirmation_runs_out(fake: FakeCluster) -> None:
+    async def hold() -> None:
+        async with fake.client.lock("a", ttl=3600) as lock:
+            assert await lock.wait_lost(timedelta(seconds=TIMEOUT))
+
+    holder = asyncio.create_task(hold())
+    (await grant(fake, 5)).send(pb.LockResponse(token=5, valid_for_ms=2000))
+    with raises("ABORTED", "LOCK_LOST"):
+        await holder
+
+
+async def test_a_cancelled_acquisition_releases_the_lock(fake: FakeCluster) -> None:
+    acquire = asyncio.create_task(fake.client.lock("a", ttl=3600).acquire())
+    stream = await grant(fake, 5)
+    acquire.cancel()
+    await asyncio.wait([acquire])
+    stream.send(pb.LockResponse(token=5, valid_for_ms=2_000_000))
+    assert (await stream.receive()).release
+    stream.send(grpc.StatusCode.OK)
