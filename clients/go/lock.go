@@ -233,7 +233,8 @@ func (l *Lock) resume(ctx context.Context, last uint64) (stream *lockStream, e *
 	return stream, e
 }
 
-// release uses the given stream, or a new one if that is nil or fails.
+// release uses the given stream, or a new one if that is nil or fails. Only here is an unconfirmed lock resumed:
+// it does no harm if the earlier store releases it too, and otherwise it would block others until it expires.
 func (l *Lock) release(stream *lockStream) error {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()

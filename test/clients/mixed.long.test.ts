@@ -1,0 +1,97 @@
+import { join } from 'node:path';
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { type AdminClient, connect } from '../../src/client/index.js';
+import type { ShardStatus } from '../../src/net/gen/skerry/v1/admin.js';
+import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
+import {
+  changeShard,
+  clusterFor,
+  eventually,
+  isSettled,
+  leaderOf,
+  shardId,
+  shardsOf,
+  storesOf,
+} from '../cluster/support.js';
+import { goClientRoot, runGo, skipWithoutGo } from './go_toolchain.js';
+import { MixedLoad } from './mixed_load.js';
+import { python, pythonClientRoot, skipWithoutPython } from './python_toolchain.js';
+import { type ClientWorker, JavaScriptWorker, spawnWorker } from './workers.js';
+
+t.setTimeout(1_100_000);
+const options = { skip: skipWithoutGo || skipWithoutPython, timeout: 1_000_000 };
+
+async function startWorkers(cluster: LocalCluster): Promise<ClientWorker[]> {
+  const goWorker = join(cluster.dataDir, 'worker');
+  await runGo(['build', '-o', goWorker, './internal/worker'], goClientRoot);
+  const pythonPath = `PYTHONPATH=${join(pythonClientRoot, 'src')}`;
+  const args = [cluster.placement, 'default'];
+  return [
+    spawnWorker('Go', [goWorker, ...args]),
+    spawnWorker('Python', ['env', pythonPath, python, join(pythonClientRoot, 'tools', 'worker.py'), ...args]),
+    new JavaScriptWorker(await connect(cluster.connection)),
+  ];
+}
+
+/** The range of hashes that a shard covers. */
+function hashesOf({ route }: ShardStatus): { start: number; end: number } {
+  const read = (bound: Uint8Array | undefined, open: number): number =>
+    bound === undefined || bound.length === 0 ? open : Buffer.from(bound).readUInt16BE(0);
+  return { start: read(route?.shard?.startKey, 0), end: read(route?.shard?.endKey, 0x10000) };
+}
+
+async function splitWidestShard(admin: AdminClient): Promise<void> {
+  const width = (shard: ShardStatus): number => hashesOf(shard).end - hashesOf(shard).start;
+  const widest = (shards: readonly ShardStatus[]): ShardStatus | undefined =>
+    shards.toSorted((a, b) => width(b) - width(a))[0];
+  await changeShard(admin, 'default', widest, (shard) => {
+    const splitKey = Buffer.alloc(2);
+    splitKey.writeUInt16BE(hashesOf(shard).start + width(shard) / 2);
+    return admin.splitShard({ shardId: shardId(shard), splitKey, wait: true });
+  });
+}
+
+/** Moves the leader's replica, which is the hardest case. */
+async function moveShard(admin: AdminClient, storeIds: readonly number[], round: number): Promise<void> {
+  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards[round % shards.length];
+  await changeShard(admin, 'default', select, (shard) => {
+    const toStoreId = storeIds.find((id) => !storesOf(shard).includes(id)) ?? 0;
+    return admin.moveReplica({ shardId: shardId(shard), fromStoreId: leaderOf(shard), toStoreId, wait: true });
+  });
+}
+
+t.test('Go, Python and JavaScript share keys and a lock while stores fail and shards change', options, async (t) => {
+  const cluster = await clusterFor(t, { stores: 4, placementFlags: ['--balance', 'false'] });
+  await cluster.withAdmin((admin) => admin.createKeyspace('default', { shards: 2, wait: true }));
+  const storeIds = cluster.stores.map(({ ready }) => must(ready.storeId, 'a store id'));
+  const workers = await startWorkers(cluster);
+  const load = new MixedLoad(workers);
+  try {
+    await load.advance(t, 'in a healthy cluster');
+    await cluster.withAdmin(async (admin) => {
+      // Every store fails once, so each client loses the store that serves its Gateway calls.
+      for (const [round, store] of cluster.stores.entries()) {
+        await load.during(() => splitWidestShard(admin));
+        await moveShard(admin, storeIds, round);
+        await load.during(() => store.kill());
+        await load.advance(t, `while ${store.name} is dead`);
+        await store.start();
+      }
+      const [leading] = (await shardsOf(admin, 'default')).filter(isSettled).map(leaderOf);
+      const frozen = must(cluster.stores[storeIds.indexOf(leading ?? 0)], 'a store that leads a shard');
+      await load.during(() => frozen.kill('SIGSTOP'));
+      try {
+        await load.advance(t, `while ${frozen.name} is frozen`);
+      } finally {
+        await frozen.kill('SIGCONT');
+      }
+      await load.advance(t, 'after it has continued');
+      await eventually('the shards have split', async () => (await shardsOf(admin, 'default')).length === 6 || null);
+    });
+    await load.finish(t);
+  } finally {
+    await load.stop();
+    await Promise.all(workers.map((worker) => worker.close()));
+  }
+});
