@@ -11,6 +11,7 @@ import { UsageError, type Workload } from './support/workload.js';
 const workloads: Readonly<Record<string, string>> = {
   compare: 'puts and gets compared with etcd and dragonboat',
   application: 'contention, transactions and YCSB through connect()',
+  python: 'gets of the Python client compared with unary calls',
   put: 'durable puts through the byte-level client',
   get: 'linearizable gets through the byte-level client',
   'local-reads': 'reads with a staleness bound while the leader is far away',

@@ -26,6 +26,8 @@ export interface Skerry extends System {
   startGoClient(): Promise<System>;
   /** Starts a Go client that makes unary gRPC calls. */
   startGrpcClient(): Promise<System>;
+  /** Starts an asyncio process that uses the Python client, or makes unary calls. */
+  startPythonClient(python: string, kind: 'client' | 'unary'): Promise<System>;
 }
 
 const goSources = join(packageRoot, 'bench', 'go');
@@ -46,6 +48,14 @@ export function buildGoPrograms(...names: readonly ('load' | 'dragonboat')[]): v
     );
   }
   if (status !== 0) throw new UsageError('The programs in bench/go did not build. They need Go 1.26 and a C compiler.');
+}
+
+/** Returns an interpreter with the dependencies of the Python client. @throws UsageError if there is none */
+export function findPython(): string {
+  const candidates = [join(packageRoot, '.build', 'tools', 'python', 'bin', 'python'), 'python3'];
+  const found = candidates.find((python) => spawnSync(python, ['-c', 'import grpc, google.rpc']).status === 0);
+  if (found !== undefined) return found;
+  throw new UsageError('Activate a virtual environment with the packages of clients/python/requirements-dev.txt.');
 }
 
 /** Starts systems and their load generators, and stops them in reverse order when it is disposed. */
@@ -79,9 +89,14 @@ export class Systems implements AsyncDisposable {
       const addresses = cluster.stores.map(({ address }) => address);
       return { generators: [await this.#startGoGenerator('skerry-unary', addresses, flags)], serverPids };
     };
+    const startPythonClient = async (python: string, kind: string): Promise<System> => {
+      const root = join(packageRoot, 'clients', 'python');
+      const command = [`PYTHONPATH=${join(root, 'src')}`, python, join(root, 'tools', 'load.py')];
+      return { generators: [await this.#startGenerator('env', [...command, kind, cluster.placement])], serverPids };
+    };
     const first = await startClients(1);
     const hasTransactions = first.generators.some(({ readyLine }) => readyLine.includes('transactions'));
-    return { ...first, hasTransactions, startClients, startGoClient, startGrpcClient };
+    return { ...first, hasTransactions, startClients, startGoClient, startGrpcClient, startPythonClient };
   }
 
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
