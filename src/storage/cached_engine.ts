@@ -129,6 +129,14 @@ export class CachedEngine implements Engine {
     return values;
   }
 
+  get writeStamp(): number {
+    return this.#cache.stamp;
+  }
+
+  findLastWriteStamp(key: Buffer): number {
+    return this.#cache.findLastWriteStamp(key);
+  }
+
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     if (!this.#inner.usable) return this.#inner.getMany(keys, bytesMax);

@@ -53,6 +53,10 @@ export interface Engine {
    * views that are valid only until the next write(), hold(), getMany() or await. Copy them to keep them.
    */
   getNow(keys: readonly Buffer[], bytesMax?: number): (Buffer | null)[] | null;
+  /** A counter of the writes since the engine was opened. */
+  readonly writeStamp: number;
+  /** Returns a stamp after which the key has not been written, or Infinity if that is not tracked. */
+  findLastWriteStamp(key: Buffer): number;
   /**
    * Returns one value per key, in the order given, with null for absent keys. They are views into one
    * buffer, so copy any that you keep for long. Rejects with `tooLarge` above `bytesMax` (default

@@ -58,6 +58,14 @@ export abstract class UncachedEngine {
     return null;
   }
 
+  get writeStamp(): number {
+    return 0;
+  }
+
+  findLastWriteStamp(): number {
+    return Infinity;
+  }
+
   close(): Promise<void> {
     return (this.closing ??= this.finish());
   }

@@ -142,8 +142,13 @@ export class ValueCache {
 
   /** Returns true if the key may have been written since `stamp`. False positives are possible. */
   mayHaveChanged(key: Buffer, stamp: number): boolean {
+    return this.findLastWriteStamp(key) > stamp;
+  }
+
+  /** Returns the stamp of the last write that may have changed the key. */
+  findLastWriteStamp(key: Buffer): number {
     const lastWrite = this.#lastWrites[hashKey(key) & (this.#lastWrites.length - 1)] ?? 0;
-    return this.#lastRangeSequence > stamp || lastWrite > stamp;
+    return Math.max(this.#lastRangeSequence, lastWrite);
   }
 
   /** Invalidates all keys in [start, end). An empty `end` means unbounded. */

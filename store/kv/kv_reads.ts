@@ -3,7 +3,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/consensus/host/host.js';
-import type { CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
+import type { AbsenceStamps, CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
 import {
   encodeExistsResult,
   encodeRowsResult,
@@ -53,6 +53,8 @@ export class KvReads {
   readonly #clock: KvReadsParts['clock'];
   readonly #freshness: Freshness;
   readonly #copies: ShardCopies;
+  /** Distinguishes the engine's write stamps from those of other stores and of earlier processes. */
+  readonly #stampSource: number;
   /** For each group with a clock-advancing write in flight, the reads that wait for the next such write. */
   readonly #clockWaits = new Map<Group, ShardRead[]>();
 
@@ -62,7 +64,9 @@ export class KvReads {
     this.#replicas = replicas;
     this.#context = context;
     this.#batcher = batcher;
-    this.#copies = new ShardCopies(replicas.engine, context.deadlines, Math.floor(runtime.random() * 2 ** 40));
+    const processId = Math.floor(runtime.random() * 2 ** 40);
+    this.#copies = new ShardCopies(replicas.engine, context.deadlines, processId);
+    this.#stampSource = processId + 1;
   }
 
   /**
@@ -83,7 +87,10 @@ export class KvReads {
     const first = values[0] ?? null;
     if (op.kind === OpKind.get) caller.respond(op, ResultKind.get, encodeValueResult(first));
     else if (op.kind === OpKind.exists) caller.respond(op, ResultKind.exists, encodeExistsResult(first !== null));
-    else caller.respond(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
+    else {
+      const stamps = this.#stampMissingKeys(engineKeys, values, this.#replicas.engine.writeStamp);
+      caller.respond(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
+    }
     return true;
   }
 
@@ -119,6 +126,7 @@ export class KvReads {
     this.#context.counters.reads++;
     const { kind } = call.op;
     call.key = engineKeys[0];
+    const readStamp = this.#replicas.engine.writeStamp;
     this.#startRead(call, engineKeys, (found, filter, retry) => {
       const values = filter.live(found);
       const first = values[0] ?? null;
@@ -126,8 +134,21 @@ export class KvReads {
       if (filter.isClockBehind) retry();
       else if (kind === OpKind.get) call.complete(ResultKind.get, encodeValueResult(first));
       else if (kind === OpKind.exists) call.complete(ResultKind.exists, encodeExistsResult(first !== null));
-      else call.complete(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
+      else {
+        const stamps = this.#stampMissingKeys(engineKeys, values, readStamp);
+        call.complete(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
+      }
     });
+  }
+
+  /** `read` is the engine's stamp from before the rows were read. */
+  #stampMissingKeys(engineKeys: readonly Buffer[], values: Rows, read: number): AbsenceStamps | undefined {
+    const { engine } = this.#replicas;
+    let write = -Infinity;
+    for (const [at, key] of engineKeys.entries()) {
+      if (values[at] === null) write = Math.max(write, engine.findLastWriteStamp(key));
+    }
+    return Number.isFinite(write) ? { source: this.#stampSource, read, write } : undefined;
   }
 
   /** The shard's range and time epoch must not change while the page is read, or rows could be missing. */

@@ -166,7 +166,7 @@ export class KvService {
     const shardId = this.stopping ? 0 : this.findShard(keyspaceId, userKey);
     const machine = this.#replicas.machine(shardId);
     const group = this.#replicas.group(shardId);
-    if (machine === undefined || group === undefined || machine.isMerging) return undefined;
+    if (machine === undefined || group?.isLeader() !== true || machine.isMerging) return undefined;
     const engineKey = machine.shardKeys.engineKey(userKey);
     if (!machine.shardKeys.contains(engineKey)) return undefined;
     const limiter = this.limiters.find(keyspaceId);

@@ -38,6 +38,13 @@ export interface RowsResult {
   readonly count?: number;
 }
 
+/** Lets two batched reads prove that a key was missing in between. See RowsResult in kv.proto. */
+export interface AbsenceStamps {
+  readonly source: number;
+  readonly read: number;
+  readonly write: number;
+}
+
 /** Returns the number of rows whose user key is below `below`. An empty bound excludes none. */
 export function countRowsBelow(rows: readonly KeyRow[], below: Buffer = emptyBytes): number {
   return below.length === 0 ? rows.length : rows.filter(({ key }) => key.compare(below) < 0).length;
@@ -165,6 +172,9 @@ const rowsTag = (1 << 3) | 2;
 const rowsMoreTag = (2 << 3) | 0;
 const rowsNextKeyTag = (3 << 3) | 2;
 const rowsCountTag = (4 << 3) | 0;
+const stampSourceTag = (5 << 3) | 0;
+const readStampTag = (6 << 3) | 0;
+const writeStampTag = (7 << 3) | 0;
 const rowKeyTag = (1 << 3) | 2;
 const rowValueTag = (2 << 3) | 2;
 
@@ -187,16 +197,36 @@ export function writeKeyRows(writer: Writer, rows: readonly KeyRow[]): void {
   }
 }
 
-export function encodeRowsResult(result: RowsResult): Buffer {
+const noStamps: AbsenceStamps = { source: 0, read: 0, write: 0 };
+
+export function encodeRowsResult(result: RowsResult, { source, read, write } = noStamps): Buffer {
   const { count = 0 } = result;
+  const numbersSize = numberFieldSize(count) + numberFieldSize(source) + numberFieldSize(read) + numberFieldSize(write);
   const writer = new Writer(
-    keyRowsSize(result.rows) + (result.more ? 2 : 0) + plainBytesFieldSize(result.nextKey) + numberFieldSize(count),
+    keyRowsSize(result.rows) + (result.more ? 2 : 0) + plainBytesFieldSize(result.nextKey) + numbersSize,
   );
   writeKeyRows(writer, result.rows);
   writer.boolField(rowsMoreTag, result.more);
   writer.plainBytesField(rowsNextKeyTag, result.nextKey);
   writer.numberField(rowsCountTag, count);
+  writer.numberField(stampSourceTag, source);
+  writer.numberField(readStampTag, read);
+  writer.numberField(writeStampTag, write);
   return writer.finish();
+}
+
+/** Returns the stamps of a RowsResult, or null if it has none. @throws WireError */
+export function decodeAbsenceStamps(body: Buffer): AbsenceStamps | null {
+  const reader = new Reader(body);
+  const stamps = { ...noStamps };
+  while (reader.more()) {
+    const tag = reader.tag();
+    if (tag === stampSourceTag) stamps.source = reader.varint();
+    else if (tag === readStampTag) stamps.read = reader.varint();
+    else if (tag === writeStampTag) stamps.write = reader.varint();
+    else reader.skip(tag);
+  }
+  return stamps.source === 0 ? null : stamps;
 }
 
 /** @throws WireError */

@@ -11,6 +11,9 @@ import type { WatchRoutesRequest, WatchRoutesResponse } from '../../../src/net/g
 import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
 import { FakePort, type FakeStream } from './fake_port.js';
 
+/** Like a store of release 317fdd80, the fake does not stamp missing keys. */
+const noStamps = { stampSource: 0, readStamp: 0, writeStamp: 0 };
+
 export const clusterId = 77;
 export const keyspaceId = 3;
 
@@ -353,7 +356,7 @@ export class MockServers {
         const nextKey = keys[this.#pageRows];
         return {
           $case: 'rows',
-          value: { rows, more: nextKey !== undefined, nextKey: nextKey ?? Buffer.alloc(0), count: 0 },
+          value: { rows, more: nextKey !== undefined, nextKey: nextKey ?? Buffer.alloc(0), count: 0, ...noStamps },
         };
       }
       case 'scan':
@@ -441,6 +444,7 @@ export class MockServers {
       value: {
         // Like a store of release 4643a14e, the fake ignores count_only and returns the rows.
         count: 0,
+        ...noStamps,
         rows: page.map(({ encoded, value }) => ({
           key: encoded.subarray(tokenBytes),
           row: must(rowOf(value), 'a row'),

@@ -216,6 +216,7 @@ t.test('write commands, key lists and scans read back as they were written', (t)
   t.end();
 });
 
+const stamps = record({ source: id, read: id, write: id });
 const row = record({ key: bytes, row: bytes });
 const rows: fc.Arbitrary<wire.RowsResult> = record({
   rows: fc.array(row),
@@ -281,10 +282,20 @@ const result = record({
       body: wire.encodeExistsResult(value),
       result: { $case: 'exists' as const, value },
     })),
-    rows.map((value) => ({
+    fc.tuple(rows, stamps).map(([value, { source, read, write }]) => ({
       kind: wire.ResultKind.rows,
-      body: wire.encodeRowsResult(value),
-      result: { $case: 'rows' as const, value: { ...value, rows: [...value.rows], count: value.count ?? 0 } },
+      body: wire.encodeRowsResult(value, { source, read, write }),
+      result: {
+        $case: 'rows' as const,
+        value: {
+          ...value,
+          rows: [...value.rows],
+          count: value.count ?? 0,
+          stampSource: source,
+          readStamp: read,
+          writeStamp: write,
+        },
+      },
     })),
     watchResult.map((value) => ({
       kind: wire.ResultKind.watch,
@@ -336,6 +347,18 @@ t.test('the content of a copy page can be appended after the encoded frame', (t)
   const body = must(wire.decodeBatchResponse(Buffer.from(theirs))[1], 'the second result').body;
   alike(wire.decodeCopyPage(body), { ...page, content });
   t.pass();
+  t.end();
+});
+
+t.test('the stamps of missing keys read back, and do not disturb the rows', (t) => {
+  fc.assert(
+    fc.property(rows, stamps, (result, written) => {
+      const body = wire.encodeRowsResult(result, written);
+      alike(wire.decodeRowsResult(body), result);
+      alike(wire.decodeAbsenceStamps(body), written.source === 0 ? null : written);
+    }),
+  );
+  t.equal(wire.decodeAbsenceStamps(Buffer.alloc(0)), null, 'an earlier release sends none');
   t.end();
 });
 

@@ -1,6 +1,12 @@
 import { must } from '../../../base/assert.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
-import type { Mutation, KeyRow, WriteResult } from '../../../net/wire/kv_codec.js';
+import {
+  type AbsenceStamps,
+  decodeAbsenceStamps,
+  type Mutation,
+  type KeyRow,
+  type WriteResult,
+} from '../../../net/wire/kv_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import { type Lane, type Operation, type OperationInit, WriteOperation } from './operation.js';
@@ -14,6 +20,8 @@ export interface BatchContext {
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   readonly lane: Lane;
+  /** Receives the keys of each response to a read that has missed some of them. */
+  readonly onStamps?: (keys: readonly Buffer[], stamps: AbsenceStamps) => void;
 }
 
 /** One key of a batched read, or one mutation. */
@@ -94,9 +102,11 @@ function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): 
     context,
     (resolve, reject) => {
       const userKeys = items.map((i) => i.content);
-      const operation = batchGetOperation(createInit(context, items, reject), userKeys, (rows, keysRead) =>
-        resolve(keysRead === items.length ? rows : readRemaining(rows, keysRead)),
-      );
+      const operation = batchGetOperation(createInit(context, items, reject), userKeys, (rows, keysRead, body) => {
+        const stamps = context.onStamps !== undefined && rows.length < keysRead ? decodeAbsenceStamps(body) : null;
+        if (stamps !== null) context.onStamps?.(userKeys.slice(0, keysRead), stamps);
+        resolve(keysRead === items.length ? rows : readRemaining(rows, keysRead));
+      });
       operation.moreKeys = additionalKeys(items);
       return operation;
     },

@@ -70,17 +70,17 @@ export function copyOperation(init: OperationInit, op: CopyOp, resolve: (page: C
   );
 }
 
-/** `resolve` also receives the number of leading keys that the response covers. */
+/** `resolve` also receives the number of leading keys that the response covers, and its body. */
 export function batchGetOperation(
   init: OperationInit,
   userKeys: readonly Buffer[],
-  resolve: (rows: RowsResult['rows'], keysRead: number) => void,
+  resolve: (rows: RowsResult['rows'], keysRead: number, body: Buffer) => void,
 ): Operation {
   return new RepeatableOperation(init, OpKind.batchGet, encodeKeyList(userKeys), ResultKind.rows, (body) => {
     const { rows, more, nextKey } = decodeRowsResult(body);
     const keysRead = more ? userKeys.findIndex((key) => key.equals(nextKey)) : userKeys.length;
     if (keysRead < 1) throw new WireError('the response resumes at a key that was not requested');
-    resolve(rows, keysRead);
+    resolve(rows, keysRead, body);
   });
 }
 

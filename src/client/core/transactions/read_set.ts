@@ -1,6 +1,6 @@
 import { type FootprintRange, rangeContains } from '../../../model/footprint.js';
 import { commandOpsMax, scanBytesMax } from '../../../base/limits.js';
-import type { Check } from '../../../net/wire/kv_codec.js';
+import type { AbsenceStamps, Check } from '../../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
 import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../../limits.js';
@@ -13,6 +13,13 @@ import type { CachedShard } from '../router/shard_cache.js';
 interface FetchedKey {
   readonly key: Buffer;
   readonly row: DecodedRow | null;
+  readonly stamps?: AbsenceStamps | undefined;
+}
+
+interface FetchedRows {
+  readonly rows: (DecodedRow | null)[];
+  /** The stamps of the response that had each key. They are meaningful only for a missing key. */
+  readonly stamps?: readonly (AbsenceStamps | undefined)[] | undefined;
 }
 
 /** The read set of a transaction. Keys are indexed by their encoded form as latin1 strings. */
@@ -62,7 +69,7 @@ export class ReadSet {
     const missing = keys.filter((key) => !this.#fetched.has(this.toMapKey(key)));
     if (missing.length === 0) return;
     if (this.#fetched.size + missing.length > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
-    const rows = await this.fetch(missing);
+    const { rows, stamps } = await this.#fetchAndCount(missing);
     for (const [at, key] of missing.entries()) {
       const name = this.toMapKey(key);
       // If two reads of a key overlap, the first result stands, so that reads are repeatable.
@@ -70,7 +77,7 @@ export class ReadSet {
       const row = rows[at] ?? null;
       this.#bytes += key.length + (row?.value.length ?? 0);
       if (this.#bytes > transactionReadBytesMax) throw tooManyReads(`${transactionReadBytesMax} bytes by key`);
-      this.#fetched.set(name, { key, row });
+      this.#fetched.set(name, { key, row, stamps: stamps?.[at] });
     }
   }
 
@@ -83,10 +90,14 @@ export class ReadSet {
 
   /** Reads rows from the stores without remembering them. */
   async fetch(keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+    return (await this.#fetchAndCount(keys)).rows;
+  }
+
+  async #fetchAndCount(keys: readonly Buffer[]): Promise<FetchedRows> {
     this.roundTrips++;
-    const { rows, isSnapshot } = await this.#fetchRows(keys);
-    this.responses += isSnapshot ? 1 : Infinity;
-    return rows;
+    const fetched = await this.#fetchRows(keys);
+    this.responses += fetched.isSnapshot ? 1 : Infinity;
+    return fetched;
   }
 
   addRange(range: RangeRead): void {
@@ -114,7 +125,8 @@ export class ReadSet {
    * locks can tell.
    *
    * An entry with the same revision in two reads was unchanged between them. That does not hold for a missing
-   * entry, which may have been created and deleted, unless the second read is itself a snapshot.
+   * entry, which may have been created and deleted, unless the second read is itself a snapshot or the
+   * stamps of the two reads show that the key was not written.
    */
   async isConsistent(): Promise<boolean | null> {
     if (this.responses <= 1) return true;
@@ -122,20 +134,22 @@ export class ReadSet {
     const checks = this.checks();
     if (checks.length === 0) return true;
     const keys = checks.map(({ key }) => key);
-    const hasMissing = checks.some(({ revision }) => revision === 0);
-    if (hasMissing && keys.length > 1 && this.#commonShard(keys) === null) return null;
-    const { rows, isSnapshot } = await this.#fetchRows(keys);
+    const earlier = [...this.keys.values()];
+    const lacksStamps = earlier.some(({ row, stamps }) => row === null && stamps === undefined);
+    if (lacksStamps && keys.length > 1 && this.#commonShard(keys) === null) return null;
+    const { rows, stamps, isSnapshot } = await this.#fetchRows(keys);
     if (checks.some(({ revision }, at) => (rows[at]?.revision ?? 0) !== revision)) return false;
-    return !hasMissing || isSnapshot ? true : null;
+    return isSnapshot || earlier.every((one, at) => one.row !== null || isUnwritten(one.stamps, stamps?.[at])) || null;
   }
 
   /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */
-  async #fetchRows(keys: readonly Buffer[]): Promise<{ rows: (DecodedRow | null)[]; isSnapshot: boolean }> {
+  async #fetchRows(keys: readonly Buffer[]): Promise<FetchedRows & { readonly isSnapshot: boolean }> {
     const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#commonShard(keys);
-    const rows = await fetchRows(this.#context, keys);
-    if (shard === null) return { rows, isSnapshot: keys.length === 1 };
-    const bytes = rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0);
-    return { rows, isSnapshot: bytes <= scanBytesMax && this.#commonShard(keys) === shard };
+    const local = keys.length === 1 || shard !== null ? readOwnStore(this.#context.core, keys) : null;
+    const { rows, stamps } = local ?? (await fetchRows(this.#context, keys));
+    const isWhole = (): boolean => rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0) <= scanBytesMax;
+    const isSnapshot = keys.length === 1 || (shard !== null && isWhole() && this.#commonShard(keys) === shard);
+    return { rows, stamps, isSnapshot };
   }
 
   #commonShard(keys: readonly Buffer[]): CachedShard | null {
@@ -144,22 +158,42 @@ export class ReadSet {
   }
 }
 
-async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+function isUnwritten(first: AbsenceStamps | undefined, second: AbsenceStamps | undefined): boolean {
+  return first !== undefined && first.source === second?.source && second.write <= first.read;
+}
+
+/** Reads without a request if this process is the store that leads the keys and has them in memory. */
+function readOwnStore(core: BatchContext['core'], keys: readonly Buffer[]): FetchedRows | null {
+  const rows: FetchedRows['rows'] = [];
+  for (const key of keys) {
+    const row = core.getNow(key);
+    if (row === undefined) return null;
+    rows.push(row === null ? null : decodeRow(Buffer.from(row)));
+  }
+  return { rows };
+}
+
+async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<FetchedRows> {
   const { core, consistency, deadlineMs, signal, lane } = context;
   const [first] = keys;
   if (first !== undefined && keys.length === 1) {
     return new Promise((resolve, reject) => {
       const init = { key: core.encodedKey(first), consistency, deadlineMs, bytes: first.length, reject };
-      const operation = getOperation(init, first, (row) => resolve([row === null ? null : decodeRow(row)]));
+      const operation = getOperation(init, first, (row) => resolve({ rows: [row === null ? null : decodeRow(row)] }));
       core.submit(operation, signal, lane);
     });
   }
   const distinct = new Map(keys.map((key) => [key.toString('latin1'), toBatchItem(core, key, key)]));
   const found = new Map<string, DecodedRow>();
-  for (const { key, row } of await batchGet(context, [...distinct.values()])) {
+  const stamped = new Map<string, AbsenceStamps>();
+  const onStamps: BatchContext['onStamps'] = (covered, stamps) => {
+    for (const key of covered) stamped.set(key.toString('latin1'), stamps);
+  };
+  for (const { key, row } of await batchGet({ ...context, onStamps }, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }
-  return keys.map((key) => found.get(key.toString('latin1')) ?? null);
+  const names = keys.map((key) => key.toString('latin1'));
+  return { rows: names.map((name) => found.get(name) ?? null), stamps: names.map((name) => stamped.get(name)) };
 }
 
 function tooManyReads(limit: string): SkerryError {

@@ -982,6 +982,15 @@ export interface RowsResult {
   nextKey: Uint8Array;
   /** For a scan with count_only, the number of rows that were counted instead of returned. */
   count: number;
+  /**
+   * A batch_get that misses a key may return stamps, which count the writes of the store's process. That
+   * process is named by stamp_source. The read began at read_stamp, and none of the missing keys was written
+   * after write_stamp. A key was therefore missing throughout two reads with the same source if the
+   * write_stamp of the second is at most the read_stamp of the first.
+   */
+  stampSource: number;
+  readStamp: number;
+  writeStamp: number;
 }
 
 /** KeyRow is a user key with its row (see ValueResult). A keys-only scan returns only the row header. */
@@ -8113,7 +8122,7 @@ export const ValueResult: MessageFns<ValueResult> = {
 };
 
 function createBaseRowsResult(): RowsResult {
-  return { rows: [], more: false, nextKey: new Uint8Array(0), count: 0 };
+  return { rows: [], more: false, nextKey: new Uint8Array(0), count: 0, stampSource: 0, readStamp: 0, writeStamp: 0 };
 }
 
 export const RowsResult: MessageFns<RowsResult> = {
@@ -8129,6 +8138,15 @@ export const RowsResult: MessageFns<RowsResult> = {
     }
     if (message.count !== 0) {
       writer.uint32(32).uint32(message.count);
+    }
+    if (message.stampSource !== 0) {
+      writer.uint32(40).uint64(message.stampSource);
+    }
+    if (message.readStamp !== 0) {
+      writer.uint32(48).uint64(message.readStamp);
+    }
+    if (message.writeStamp !== 0) {
+      writer.uint32(56).uint64(message.writeStamp);
     }
     return writer;
   },
@@ -8178,6 +8196,30 @@ export const RowsResult: MessageFns<RowsResult> = {
             message.count = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.stampSource = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.readStamp = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.writeStamp = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8199,6 +8241,9 @@ export const RowsResult: MessageFns<RowsResult> = {
     message.more = object.more ?? false;
     message.nextKey = object.nextKey ?? new Uint8Array(0);
     message.count = object.count ?? 0;
+    message.stampSource = object.stampSource ?? 0;
+    message.readStamp = object.readStamp ?? 0;
+    message.writeStamp = object.writeStamp ?? 0;
     return message;
   },
 };
