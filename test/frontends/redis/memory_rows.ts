@@ -3,7 +3,7 @@ import { BTree } from '../../../src/base/btree.js';
 import { endOfPrefix, toMapKey } from '../../../src/model/encoded_key.js';
 import type { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import type { ClientMutation, KeyEntry, RawTransaction } from '../../../src/client/index.js';
-import type { RedisRowRange } from '../../../src/frontends/redis/data/row_transaction.js';
+import { countUpTo, type RedisRowRange } from '../../../src/frontends/redis/data/row_transaction.js';
 
 /** The rows of a keyspace with one client, for tests that need thousands of transactions or count reads. */
 export class MemoryRows {
@@ -51,6 +51,7 @@ export class MemoryRows {
       getEntry: async (key: Buffer) => read([key])[0],
       getEntries: async (keys: readonly Buffer[]) => read(keys),
       scan: (range: RedisRowRange) => this.#countedScan(range),
+      count: (range: RedisRowRange) => countUpTo(Infinity, this.#countedScan(range)),
       add: (mutation: ClientMutation) => this.#apply(mutation),
       require: () => undefined,
       savepoint: () => savepoints.push(this.#rows.clone()) - 1,

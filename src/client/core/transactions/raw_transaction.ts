@@ -11,7 +11,7 @@ import { type ClientMutation, toWireMutation } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { PrefixedSpan } from './commit_plan.js';
-import { prefixedSpan, readPages, ScannedRange } from './range_reads.js';
+import { CountedRange, prefixedSpan, readPages, ScannedRange } from './range_reads.js';
 import { ReadSet } from './read_set.js';
 import {
   type BufferedKey,
@@ -198,17 +198,19 @@ export class TransactionAttempt {
   }
 
   /** Counts like SkerryClient.count(). */
-  async count(options: UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
+  async count(options: TransactionReadOptions & UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
     this.#checkOpen();
     check.rejectMaxStaleness(options);
     const below = check.toKeyBytes(options.below ?? '', 'below');
     const span = this.#toSpan(options);
     if (span === null) return 0;
     const buffered = this.#bufferedKeysInRange(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
-    const [range] = await this.#track(
-      Promise.all([this.reads.count(span, below), this.reads.prefetch(buffered.map(({ key }) => key))]),
-    );
-    this.reads.addRange(range);
+    const { validate = true } = options;
+    // A count of an earlier attempt may be reused only if it is validated.
+    const counting = validate ? this.reads.count(span, below) : CountedRange.read(this.#context, span, below);
+    const [range] = await this.#track(Promise.all([counting, this.reads.prefetch(buffered.map(({ key }) => key))]));
+    if (validate) this.reads.addRange(range);
+    this.reads.roundTrips++;
     this.reads.responses = Infinity;
     return buffered.reduce((count, own) => {
       const isStored = this.reads.use(own.name) !== null;

@@ -3,7 +3,7 @@ import { firstIndex } from '../../../base/first_index.js';
 import { scannedRowsMax } from '../limits.js';
 import { stringTag } from './head.js';
 import { type Child, decodeNode, encodeNode, type RankNode, totalCount } from './rank_node.js';
-import { countUpTo, type RowTransaction } from './row_transaction.js';
+import type { RedisRowRange, RowTransaction } from './row_transaction.js';
 
 /** The sizes in a rank index. */
 export interface RankIndexShape {
@@ -99,7 +99,7 @@ export class RankIndex {
 
   /** Counts the elements in a range by scanning it. */
   async countByScan(start: string, end: string | null): Promise<number> {
-    return end !== null && start >= end ? 0 : countUpTo(Infinity, this.#scan(start, end, scannedRowsMax));
+    return end !== null && start >= end ? 0 : this.#tx.countElements(this.#toRowRange(start, end));
   }
 
   /**
@@ -222,15 +222,14 @@ export class RankIndex {
   }
 
   #scan(start: string, end: string | null, expectedRows: number): ReturnType<RowTransaction['scan']> {
+    const pageSize = Math.min(expectedRows, scannedRowsMax);
+    return this.#tx.scan({ ...this.#toRowRange(start, end), keysOnly: true, pageSize });
+  }
+
+  #toRowRange(start: string, end: string | null): RedisRowRange & { readonly prefix: Buffer } {
     const prefix = Buffer.concat([this.#elements, Buffer.of(scoreArea)]);
     const rowAt = (position: string): Buffer => Buffer.concat([prefix, Buffer.from(position, 'latin1')]);
-    return this.#tx.scan({
-      prefix,
-      start: rowAt(start),
-      end: end === null ? undefined : rowAt(end),
-      keysOnly: true,
-      pageSize: Math.min(expectedRows, scannedRowsMax),
-    });
+    return { prefix, start: rowAt(start), end: end === null ? undefined : rowAt(end) };
   }
 
   #nodeRow(id: number): Buffer {

@@ -105,6 +105,7 @@ export class RowTransaction {
   /** The memory of all rows written since the last savepoints were released, including overwritten ones. */
   #undoBytes = 0;
   #commands = 0;
+  #hasWritten = false;
   /** The key that the commands have read last, the number of key reads, and whether an element was read. */
   #lastKey: string | null = null;
   #keyReads = 0;
@@ -319,6 +320,14 @@ export class RowTransaction {
     return this.#scanCollection(prefix, range);
   }
 
+  /** Counts element rows. The store counts them, unless the result must include the transaction's writes. */
+  countElements(range: Pick<RedisRowRange, 'start' | 'end'> & { readonly prefix: Buffer }): Promise<number> {
+    if (this.#hasWritten) return countUpTo(Infinity, this.scan({ ...range, keysOnly: true, pageSize: scannedRowsMax }));
+    this.#needsValidation = true;
+    const { prefix, start, end } = range;
+    return this.#transaction.count({ prefix, start: shorten(start), end: shorten(end), ...unvalidated });
+  }
+
   #scanStored(range: RedisRowRange): ScannedRows {
     return this.#transaction.scan({ ...range, start: shorten(range.start), end: shorten(range.end), ...unvalidated });
   }
@@ -370,6 +379,7 @@ export class RowTransaction {
         `ERR the operation needs more than ${commandMemoryBytesMax} bytes of memory; split it into parts`,
       );
     }
+    this.#hasWritten = true;
     this.beforeWrite?.(key);
     if (row === null) this.#emptyRanges ??= new EmptyRanges();
     else this.#emptyRanges?.fill(key);
