@@ -266,8 +266,8 @@ export class Connection extends RedisSession {
       );
       return;
     }
-    const isSingle = command.readRow !== undefined || command.put !== undefined;
-    const task: Omit<Task, 'settle'> = {
+    const isSingle = keys.length === 1 && (command.readRow !== undefined || command.put !== undefined);
+    const task: Task = {
       keys: command.access === 'write' || command.isBlind === true ? [] : keys,
       slots,
       database: this.database,
@@ -275,13 +275,14 @@ export class Connection extends RedisSession {
       run: (found) => command.run(found, args, this),
       scriptArgs: command.isScript === true ? args : undefined,
       single: isSingle ? { command, args } : undefined,
+      settle: (reply) => this.#settle(pending, reply),
     };
     const { queues } = this.frontend;
     if (command.readsOtherKeys?.(args) === true) {
       this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, settle })));
     } else if (this.#orderedTasks > 0) this.#submitOrdered(task, pending);
     else if (command.isScript === true) this.#afterEarlier(pending, () => this.#submitOrdered(task, pending));
-    else queues.submit({ ...task, settle: (reply) => this.#settle(pending, reply) });
+    else queues.submit(task);
   }
 
   /**
@@ -289,7 +290,7 @@ export class Connection extends RedisSession {
    * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind
    * it.
    */
-  #submitOrdered(task: Omit<Task, 'settle'>, pending: PendingReply): void {
+  #submitOrdered(task: Task, pending: PendingReply): void {
     this.#orderedTasks++;
     this.frontend.queues.submit({
       ...task,

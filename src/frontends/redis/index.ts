@@ -12,7 +12,8 @@
  * key, and is fastest for the slots whose shards it leads.
  *
  * Most commands touch one row and take a fast path if their slot is idle. GET and similar commands reply
- * immediately if the store has the row in memory, and concurrent SETs are batched into one write per shard.
+ * immediately if the store has the row in memory, and are plain reads otherwise. Concurrent SETs are batched
+ * into one write per shard.
  *
  * - protocol/: parses requests and encodes replies in RESP2 and RESP3.
  * - data/: the row layout (rows.ts) and the data types that commands use.

@@ -58,6 +58,8 @@ export const unreadBytesMax = 32 * 1024 * 1024;
 export const commandMemoryBytesMax: number = 256 * 1024 * 1024;
 /** The commands that are batched into one write. */
 export const sharedCommandsMax = 128;
+/** The commands of a read-only batch that run concurrently. Each may hold a page of rows in memory. */
+export const concurrentReadsMax = 16;
 /** The total time of a command, including a script's run time and the retries after conflicts. */
 export const commandMsMax = 120_000;
 /** How long a command waits for a shard that does not respond. */

@@ -1,13 +1,10 @@
 import { toMapKey } from '../../model/encoded_key.js';
-import type { Runtime } from '../../base/runtime.js';
 import { must } from '../../base/assert.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
-import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
+import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
 import type { RedisCommand } from './commands/command.js';
-import { type BatchedCommand, RowTransaction, type RowTransactionOptions } from './data/row_transaction.js';
-import { Keys } from './data/keys.js';
-import { keyRow, keyRowIn, type RedisRow } from './data/rows.js';
+import { keyRowIn, type RedisRow } from './data/rows.js';
 import { checkWritable } from './data/version_checks.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
@@ -16,6 +13,8 @@ import { incompleteReason, readOnlyReason } from '../../model/mirror_state.js';
 
 /** The errors that one command of a batch can cause by itself. */
 const commandErrorCodes: ReadonlySet<SkerryErrorCode> = new Set(['INVALID_ARGUMENT', 'QUOTA_EXCEEDED']);
+
+const plainReadOptions = { timeoutMs: requestMsMax } as const;
 
 interface SingleRow {
   readonly command: Pick<RedisCommand, 'readRow' | 'put'>;
@@ -37,31 +36,15 @@ interface Put {
 }
 
 /** A command, or several commands that are applied atomically. */
-export interface Task extends BatchedCommand {
-  /** The keys that the task is known to read. They are prefetched. */
-  readonly keys: readonly Buffer[];
+export interface Task extends BatchTask {
   /** The queues that the task joins. A number above those of the slots stands for a connection. */
   readonly slots: readonly number[];
-  /** The database in which the task starts. Default: 0. */
-  readonly database?: number;
   /** True if the task must not be batched with others. */
   readonly isExclusive?: boolean;
-  /** True for a script or a command behind one. Such tasks share a batch if they have a queue in common. */
-  readonly isOrdered?: boolean;
-  /** True if the task is known not to write. */
-  readonly isReadOnly?: boolean;
-  readonly run: (keys: Keys) => Reply | Promise<Reply>;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
   readonly single?: SingleRow | undefined;
   /** Called once. */
   readonly settle: (reply: Reply) => void;
-}
-
-export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex'> {
-  readonly client: KeyspaceClient;
-  readonly runtime: Runtime;
-  /** Returns the active cluster version. */
-  readonly clusterVersion: () => number;
 }
 
 /**
@@ -76,14 +59,16 @@ export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard'
  * A batch is one transaction of the client. If another store has changed one of its keys, the batch reserves
  * those keys at their leaders and runs again. Commands for the same keys that arrive while it
  * waits join the batch, so that one reservation serves all clients of this store.
+ *
+ * A command that only reads or only replaces the row of one key needs no transaction.
  */
 export class SlotQueues {
-  readonly #options: SlotQueuesOptions;
+  readonly #options: BatchOptions;
   readonly #waiting = new Map<number, Task[]>();
   readonly #busy = new Set<number>();
   #puts: Put[] = [];
 
-  constructor(options: SlotQueuesOptions) {
+  constructor(options: BatchOptions) {
     this.#options = options;
   }
 
@@ -100,13 +85,18 @@ export class SlotQueues {
   }
 
   /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
-  #runNow({ command: { readRow, put }, args }: SingleRow, slot: number, { database = 0, settle }: Task): boolean {
+  #runNow({ command: { readRow, put }, args }: SingleRow, slot: number, task: Task): boolean {
+    const { database = 0, settle } = task;
     const [key] = args;
     if (key === undefined || key.length > redisKeyBytesMax || this.#busy.has(slot) || this.#waiting.has(slot))
       return false;
     const { client, runtime } = this.#options;
     const rowKey = keyRowIn(slot, key, database);
     const found = readRow && client.getEntryNow(rowKey);
+    if (readRow !== undefined && found === undefined) {
+      this.#readNow(slot, rowKey, task);
+      return true;
+    }
     let reply: Reply | undefined;
     let row: RedisRow | null | undefined;
     try {
@@ -120,6 +110,21 @@ export class SlotQueues {
     else if (row !== undefined && row !== null) this.#putNow(slot, rowKey, row, settle);
     else return false;
     return true;
+  }
+
+  /** The slot stays busy, so that a later write of the same pipeline cannot overtake the read. */
+  #readNow(slot: number, key: Buffer, task: Task): void {
+    const { client, runtime } = this.#options;
+    this.#busy.add(slot);
+    const done = (reply: Reply): void => {
+      this.#busy.delete(slot);
+      task.settle(reply);
+      this.#start(slot);
+    };
+    client.getEntry(key, plainReadOptions).then(
+      (row) => done(replyToRead(task, row, runtime.wallMs())),
+      (error: unknown) => done(toErrorReply(error)),
+    );
   }
 
   #putNow(slot: number, key: Buffer, row: RedisRow, settle: Task['settle']): void {
@@ -158,8 +163,9 @@ export class SlotQueues {
   /** Starts the next task or batch on a slot, if it can run. */
   #start(slot: number): void {
     const first = this.#waiting.get(slot)?.[0];
+    if (first === undefined) return;
     const batch: Batch = { tasks: [], slots: new Set() };
-    if (first === undefined || !this.#tryAdd(batch, first)) return;
+    if (!this.#tryAdd(batch, first)) return;
     this.#fill(batch, () => true);
     void this.#run(batch.tasks, false, () => this.#extendBatch(batch)).then((replies) => {
       for (const one of batch.slots) this.#busy.delete(one);
@@ -215,7 +221,7 @@ export class SlotQueues {
   /** Never rejects: every task gets a reply. `extend` may append to `tasks` before each attempt. */
   async #run(tasks: readonly Task[], writesAhead = false, extend?: () => boolean): Promise<Reply[]> {
     try {
-      return await this.#transact(tasks, writesAhead, extend);
+      return await (this.#readSameRow(tasks) ?? this.#transact(tasks, writesAhead, extend));
     } catch (error) {
       // On a standby, a write must not fail the reads that share its batch.
       const isClusterError =
@@ -235,32 +241,24 @@ export class SlotQueues {
     return replies;
   }
 
+  /** Serves a batch with one plain read, if all its commands only read the same row. */
+  #readSameRow(tasks: readonly Task[]): Promise<Reply[]> | null {
+    if (!tasks.every(({ single }) => single?.command.readRow !== undefined)) return null;
+    const rows = tasks.flatMap(knownRows);
+    const [key] = rows;
+    if (key === undefined || rows.length < tasks.length || !rows.every((row) => row.equals(key))) return null;
+    const { client, runtime } = this.#options;
+    const reading = client.getEntry(key, plainReadOptions);
+    return reading.then((row) => tasks.map((task) => replyToRead(task, row, runtime.wallMs())));
+  }
+
   async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => boolean): Promise<Reply[]> {
-    const { client, runtime, discard, buildIndex } = this.#options;
-    const clusterVersion = this.#options.clusterVersion();
-    const transactionOptions = {
-      discard,
-      buildIndex,
-      clusterVersion,
-      writeAheadClient: writesAhead ? client : undefined,
-    };
     const isReadOnly = tasks.every((task) => task.isReadOnly === true);
-    const { value } = await client.transaction(
-      async (transaction) => {
+    const { value } = await this.#options.client.transaction(
+      (transaction) => {
         // The client may have read the keys before the new tasks arrived.
         if (!isReadOnly && extend?.() === true) transaction.requireValidation();
-        const tx = new RowTransaction(transaction, transactionOptions);
-        const rows = tasks.flatMap(knownRows);
-        if (rows.length > 0) await tx.load(rows);
-        const replies: Reply[] = [];
-        for (const [at, task] of tasks.entries()) {
-          tx.begin(tasks.slice(at + 1));
-          const keys = new Keys(tx, runtime, task.database);
-          replies.push(await tx.runAtomically(() => task.run(keys)));
-        }
-        await tx.flush();
-        tx.end();
-        return { tx, replies };
+        return runBatch(transaction, tasks, this.#options, writesAhead);
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
@@ -270,14 +268,18 @@ export class SlotQueues {
         isIndependent: true,
       },
     );
-    value.tx.runEffects();
+    for (const tx of value.views) tx.runEffects();
     return value.replies;
   }
 }
 
-/** Skips oversized keys. They are rejected when their command accesses them. */
-function knownRows({ keys, database = 0 }: Task): Buffer[] {
-  return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
+function replyToRead({ single }: Task, row: RedisRow | null, nowMs: number): Reply {
+  const { command, args } = must(single, 'a command on one row');
+  try {
+    return must(command.readRow, 'a command that reads one row')(row, args, nowMs);
+  } catch (error) {
+    return toErrorReply(error);
+  }
 }
 
 /** The tasks of a batch fail together if a shard is unavailable, so most must have the same slots. */

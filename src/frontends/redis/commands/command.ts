@@ -27,7 +27,7 @@ export interface RedisCommand {
    * @throws RedisError, in which case the command changes nothing
    */
   readonly run: (keys: Keys, args: Request, caller: RedisCaller) => Reply | Promise<Reply>;
-  /** The fast path for a command that only reads the row of its single key. */
+  /** The fast path for a call with one key that only reads the row of that key. */
   readonly readRow?: RowReader;
   /**
    * The fast path for a blind write that replies OK. Returns the row that replaces the key's row, or null if

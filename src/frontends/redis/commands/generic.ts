@@ -22,11 +22,17 @@ async function deleteKeys(keys: Keys, args: Request): Promise<Reply> {
   return deleted;
 }
 
-async function countKeys(keys: Keys, args: Request): Promise<Reply> {
-  await keys.prepare(args);
-  const found = await Promise.all(args.map((key) => keys.row(key)));
-  return found.filter((row) => row !== null).length;
-}
+const countKeys: RedisCommand = {
+  arity: -2,
+  keys: allAreKeys,
+  access: 'read',
+  readRow: (row) => (row === null ? 0 : 1),
+  run: async (keys, args) => {
+    await keys.prepare(args);
+    const found = await Promise.all(args.map((key) => keys.row(key)));
+    return found.filter((row) => row !== null).length;
+  },
+};
 
 /** `unitMs` is the unit of the time argument. With `isLength` the time is relative to now. */
 function expire(name: string, unitMs: number, isLength: boolean): RedisCommand {
@@ -148,8 +154,8 @@ function sameObjectError(): RedisError {
 export const genericCommands: Commands = {
   DEL: { arity: -2, keys: allAreKeys, access: 'write', run: deleteKeys },
   UNLINK: { arity: -2, keys: allAreKeys, access: 'write', run: deleteKeys },
-  EXISTS: { arity: -2, keys: allAreKeys, access: 'read', run: countKeys },
-  TOUCH: { arity: -2, keys: allAreKeys, access: 'read', run: countKeys },
+  EXISTS: countKeys,
+  TOUCH: countKeys,
   TYPE: rowReadCommand(2, (row) => new Status(row === null ? 'none' : readKeyType(row))),
   OBJECT: object,
   MEMORY: memory,

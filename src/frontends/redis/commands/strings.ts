@@ -79,10 +79,18 @@ async function put(keys: Keys, key: Buffer, value: Buffer, expiresAtMs: number):
 }
 
 function setFor(option: 'EX' | 'PX', name: string): RedisCommand {
-  return onKey('write', 4, async (keys, [key = none, time = none, value = none]) => {
+  const command = onKey('write', 4, async (keys, [key = none, time = none, value = none]) => {
     await put(keys, key, value, expiryOption(option, time, keys.nowMs, name));
     return ok;
   });
+  return {
+    ...command,
+    put: ([, time = none, value = none], nowMs) => ({
+      value,
+      tag: stringTag,
+      expiresAtMs: expiryOption(option, time, nowMs, name),
+    }),
+  };
 }
 
 /** @throws RedisError if a string of this length cannot be stored */

@@ -1,0 +1,73 @@
+import type { Runtime } from '../../base/runtime.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { RawTransaction } from '../../client/index.js';
+import { Keys } from './data/keys.js';
+import { type BatchedCommand, RowTransaction, type RowTransactionOptions } from './data/row_transaction.js';
+import { keyRow } from './data/rows.js';
+import { concurrentReadsMax, redisKeyBytesMax } from './limits.js';
+import type { Reply } from './protocol/reply.js';
+
+/** What a batch needs to know of a task. */
+export interface BatchTask extends BatchedCommand {
+  /** The keys that the task is known to read. They are prefetched. */
+  readonly keys: readonly Buffer[];
+  /** The database in which the task starts. Default: 0. */
+  readonly database?: number;
+  /** True if the task is known not to write. */
+  readonly isReadOnly?: boolean;
+  /** True for a script or a command behind one. Such tasks share a batch if they have a queue in common. */
+  readonly isOrdered?: boolean;
+  readonly run: (keys: Keys) => Reply | Promise<Reply>;
+}
+
+export interface BatchOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex'> {
+  readonly client: KeyspaceClient;
+  readonly runtime: Runtime;
+  /** Returns the active cluster version. */
+  readonly clusterVersion: () => number;
+}
+
+interface BatchResult {
+  readonly replies: Reply[];
+  /** The views that the tasks have used. Run their effects after the commit. */
+  readonly views: readonly RowTransaction[];
+}
+
+/**
+ * Runs the tasks of a batch in one attempt of a transaction. Each sees the writes of the earlier ones. If
+ * all of them only read, their order does not matter, because the transaction validates one snapshot for
+ * all. They then run in concurrent lanes, so that their reads share round trips.
+ */
+export async function runBatch(
+  transaction: RawTransaction,
+  tasks: readonly BatchTask[],
+  { client, runtime, clusterVersion, discard, buildIndex }: BatchOptions,
+  writesAhead: boolean,
+): Promise<BatchResult> {
+  const writeAheadClient = writesAhead ? client : undefined;
+  const options = { discard, buildIndex, clusterVersion: clusterVersion(), writeAheadClient };
+  const rows = tasks.flatMap(knownRows);
+  if (rows.length > 0) await transaction.prefetch(rows);
+  const isConcurrent = tasks.every(({ isReadOnly, isOrdered }) => isReadOnly === true && isOrdered !== true);
+  const lanes = isConcurrent ? Math.min(tasks.length, concurrentReadsMax) : 1;
+  const replies = new Array<Reply>(tasks.length).fill(null);
+  const runLane = async (lane: number): Promise<RowTransaction> => {
+    const tx = new RowTransaction(transaction, options);
+    const own = tasks.filter((_task, at) => at % lanes === lane);
+    for (const [at, task] of own.entries()) {
+      tx.begin(own.slice(at + 1));
+      const keys = new Keys(tx, runtime, task.database);
+      replies[at * lanes + lane] = await tx.runAtomically(() => task.run(keys));
+    }
+    await tx.flush();
+    // A lane does not know the reads of the others, so it cannot declare the transaction consistent.
+    if (lanes === 1) tx.end();
+    return tx;
+  };
+  return { replies, views: await Promise.all(Array.from({ length: lanes }, (_, lane) => runLane(lane))) };
+}
+
+/** Skips oversized keys. They are rejected when their command accesses them. */
+export function knownRows({ keys, database = 0 }: Pick<BatchTask, 'keys' | 'database'>): Buffer[] {
+  return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
+}
