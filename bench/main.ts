@@ -21,6 +21,7 @@ const workloads: Readonly<Record<string, string>> = {
   redis: 'Redis commands compared with a Redis server that syncs every write',
   'redis-growth': 'the time of Redis commands on collections of growing size',
   'redis-hot-key': 'one Redis list through three stores and through one',
+  'redis-routing': 'Redis commands through one of three stores, compared with another revision',
   groups: 'the cost of active and idle shards',
   failover: 'the time from kill -9 of a store until all shards accept writes',
   'slow-store': 'one store with a slow disk, network or CPU, compared with etcd',
