@@ -974,16 +974,22 @@ class ReserveStep(_message.Message):
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ...) -> None: ...
 
 class RowsResult(_message.Message):
-    __slots__ = ("rows", "more", "next_key", "count")
+    __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     NEXT_KEY_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
+    STAMP_SOURCE_FIELD_NUMBER: _ClassVar[int]
+    READ_STAMP_FIELD_NUMBER: _ClassVar[int]
+    WRITE_STAMP_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[KeyRow]
     more: bool
     next_key: bytes
     count: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., more: _Optional[bool] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ...) -> None: ...
+    stamp_source: int
+    read_stamp: int
+    write_stamp: int
+    def __init__(self, rows: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., more: _Optional[bool] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ..., stamp_source: _Optional[int] = ..., read_stamp: _Optional[int] = ..., write_stamp: _Optional[int] = ...) -> None: ...
 
 class RunResult(_message.Message):
     __slots__ = ("results",)
