@@ -53,11 +53,7 @@ function hasPrograms(checks, ...programs) {
 
 async function checkGo() {
   if (!hasPrograms('the checks of the Go client', 'go', 'gofmt')) return;
-  await check('Go format', [
-    'sh',
-    '-c',
-    'files=$(gofmt -l clients/go bench/go examples/grpc/go) && ! echo "$files" | grep .',
-  ]);
+  await check('Go format', ['sh', '-c', 'files=$(gofmt -l clients/go bench/go) && ! echo "$files" | grep .']);
   // With the race detector, these commands share their compiled packages with the tests.
   const withRace = ['env', 'GOFLAGS=-race -buildvcs=false'];
   await check('go vet', [...withRace, 'go', '-C', 'clients/go', 'vet', '-tags=cluster', './...']);
