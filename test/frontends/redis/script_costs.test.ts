@@ -40,7 +40,8 @@ t.test('a script on the main thread has the same result as on a worker thread, o
     "return #redis.call('echo', redis.call('large'))",
     "redis.setresp(3) local sum = 0 for at = 1, 200 do sum = sum + redis.call('echo', at) end return sum",
     "local all = {} table.insert(all, 'a') table.insert(all, 1, ('b'):rep(3)) return {table.remove(all), all}",
-    "return {string.match('bull:mail:7', '.*:(.*)'), select(2, pcall(cjson.decode, '[1]')), math.random(1000)}",
+    "return {string.match('bull:mail:7', '.*:(.*)'), select(2, pcall(cjson.decode, '[1]'))}",
+    'math.random() math.randomseed(7) return math.random(1000)',
     "string.len = nil rawset(_G, 'runs', (rawget(_G, 'runs') or 0) + 1) return runs",
   ];
   for (const source of staying) {

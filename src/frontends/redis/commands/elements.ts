@@ -6,7 +6,7 @@ import { randomRepeatsMax, scannedRowsMax } from '../limits.js';
 import { PairList, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, rowReadCommand, none, onKey, toKeyword } from './command.js';
-import { int64Max, parseInt64Argument, parseIntegerArgument, integerWithin } from './numbers.js';
+import { int64Max, parseSignedCount, parseIntegerArgument, integerWithin } from './numbers.js';
 
 /** Code shared by the commands on collections. */
 
@@ -38,11 +38,11 @@ interface ScanOptions extends ScanFilter {
 }
 
 /** Parses the options of the SCAN family. `special` is an extra option that this command accepts. */
-export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanOptions {
+export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES' | 'NOSCORES'): ScanOptions {
   let [pattern, type, count, hasValues]: [Pattern | null, string | null, number, boolean] = [null, null, 10, true];
   for (let at = 0; at < args.length; at++) {
     const word = toKeyword(args[at]);
-    if (word === 'NOVALUES' && special === word) {
+    if (special === word && word !== 'TYPE') {
       hasValues = false;
       continue;
     }
@@ -66,7 +66,10 @@ export function scanCommand(type: CollectionType, toReply: (element: Element) =>
     const found: Reply[] = [];
     const elements = await Dictionary.open(keys, key, type);
     if (elements.size === 0) return ['0', found];
-    const { pattern, count, hasValues } = scanOptions(options, type === 'hash' ? 'NOVALUES' : undefined);
+    const { pattern, count, hasValues } = scanOptions(
+      options,
+      type === 'hash' ? 'NOVALUES' : type === 'zset' ? 'NOSCORES' : undefined,
+    );
     if (from === null) return ['0', found];
     let passed = 0;
     let last = -1;
@@ -116,10 +119,7 @@ export function randomElementsCommand(
  * items per element.
  */
 function parseRandomCount(text: Buffer, partsEach: 1 | 2): { readonly count: number; readonly hasRepeats: boolean } {
-  const provided = parseInt64Argument(text);
-  if (provided < -int64Max) {
-    throw new RedisError(`ERR value is out of range, value must between -${int64Max} and ${int64Max}`);
-  }
+  const provided = parseSignedCount(text);
   const count = Number(provided < 0n ? -provided : provided);
   const hasRepeats = provided < 0n;
   if (partsEach === 2 && count > Number(int64Max / 2n)) throw new RedisError('ERR value is out of range');

@@ -51,6 +51,13 @@ export function integerWithin(text: Buffer, from: number, problem: string): numb
   throw new RedisError(problem);
 }
 
+/** Parses an integer whose sign gives a direction, so that it must have a 64-bit negation. */
+export function parseSignedCount(text: Buffer): bigint {
+  const value = parseInt64Argument(text);
+  if (value !== int64Min) return value;
+  throw new RedisError(`ERR value is out of range, value must between ${-int64Max} and ${int64Max}`);
+}
+
 /** @throws RedisError unless the text is the index of a database */
 export function parseDatabase(text: Buffer): number {
   const index = parseIntegerArgument(text);
@@ -104,6 +111,8 @@ const decimalCharactersMax = 5 * 1024 - 1;
 const decimalPlacesMax = 17;
 /** The 80-bit floats of Redis end just above 10^4932. */
 const wholeDigitsMax = 4_932;
+/** They have no bit below 2^-16445, and none that far above 1. */
+const binaryExponentMax = 16_445;
 
 const notFinite = 'ERR increment would produce NaN or Infinity';
 
@@ -115,7 +124,7 @@ interface Decimal {
 
 /**
  * Adds two decimal numbers exactly and rounds the sum to 17 decimal places. Redis uses 80-bit floats instead.
- * In both, 0.1 + 0.2 gives 0.3.
+ * In both, 0.1 + 0.2 gives 0.3. A tie goes to the even digit, so that adding x and then -x to 0 gives 0.
  * @throws RedisError unless both are finite numbers
  */
 export function sumOfDecimals(one: Buffer, other: Buffer): Buffer {
@@ -124,12 +133,35 @@ export function sumOfDecimals(one: Buffer, other: Buffer): Buffer {
   const places = Math.max(a.places, b.places, decimalPlacesMax);
   const sum = a.units * 10n ** BigInt(places - a.places) + b.units * 10n ** BigInt(places - b.places);
   const excess = 10n ** BigInt(places - decimalPlacesMax);
-  const size = ((sum < 0n ? -sum : sum) + excess / 2n) / excess;
+  const size = divideToNearest(sum < 0n ? -sum : sum, excess);
   const digits = String(size).padStart(decimalPlacesMax + 1, '0');
   if (digits.length > wholeDigitsMax + decimalPlacesMax) throw new RedisError(notFinite);
   const fraction = digits.slice(-decimalPlacesMax).replace(/0+$/, '');
   const sign = sum < 0n && size > 0n ? '-' : '';
   return Buffer.from(sign + digits.slice(0, -decimalPlacesMax) + (fraction === '' ? '' : `.${fraction}`));
+}
+
+function divideToNearest(dividend: bigint, divisor: bigint): bigint {
+  const [quotient, twiceRest] = [dividend / divisor, 2n * (dividend % divisor)];
+  return twiceRest > divisor || (twiceRest === divisor && quotient % 2n === 1n) ? quotient + 1n : quotient;
+}
+
+/**
+ * Parses a hexadecimal float such as 0x1.8p3, which Valkey accepts in timeouts and increments but not in
+ * scores. Returns null if the text has another form or is out of range.
+ */
+export function parseHexadecimal(text: Buffer): Decimal | null {
+  if (text.length > decimalCharactersMax) return null;
+  const match = /^([+-]?)0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i.exec(text.toString('latin1'));
+  if (match === null) return null;
+  const [, sign, whole = '', fraction = '', power = '0'] = match;
+  const exponent = Number(power) - 4 * fraction.length;
+  if (Math.abs(exponent) > binaryExponentMax) return null;
+  const places = Math.max(-exponent, 0);
+  // 2^-n is 5^n × 10^-n.
+  const size = BigInt(`0x${whole}${fraction}`) * (exponent < 0 ? 5n : 2n) ** BigInt(Math.abs(exponent));
+  if (String(size).length - places > wholeDigitsMax) return null;
+  return { units: sign === '-' ? -size : size, places };
 }
 
 /**
@@ -138,6 +170,8 @@ export function sumOfDecimals(one: Buffer, other: Buffer): Buffer {
  */
 export function parseDecimal(text: Buffer, problem = notAFloat): Decimal | null {
   if (text.length > decimalCharactersMax) throw new RedisError(problem);
+  const hexadecimal = parseHexadecimal(text);
+  if (hexadecimal !== null) return hexadecimal;
   const value = parseFloatArgument(text, problem, true);
   if (/inf/i.test(text.toString('latin1'))) return null;
   if (value === 0) return { units: 0n, places: 0 };

@@ -55,7 +55,7 @@ function hello(session: RedisSession, args: Request): Reply {
   ]);
 }
 
-function simpleCommand(arity: number, run: PlainCommand): SessionCommand {
+function simpleCommand({ arity, run }: PlainCommand): SessionCommand {
   return { arity, inTransaction: 'queued', run: ({ frontend }, args) => run(args, frontend.runtime.wallMs()) };
 }
 
@@ -73,9 +73,12 @@ export const sessionCommands: SessionCommands = {
   PING: {
     arity: -1,
     inTransaction: 'queued',
-    run: (session, args) => (session.isInSubscribedMode ? ['pong', args[0] ?? ''] : plainCommands.PING(args)),
+    run: (session, args) => {
+      const reply = plainCommands.PING.run(args);
+      return session.isInSubscribedMode ? ['pong', args[0] ?? ''] : reply;
+    },
   },
-  ECHO: simpleCommand(2, plainCommands.ECHO),
+  ECHO: simpleCommand(plainCommands.ECHO),
   SELECT: {
     arity: 2,
     run: (session, args) => {
@@ -83,7 +86,7 @@ export const sessionCommands: SessionCommands = {
       return ok;
     },
   },
-  TIME: simpleCommand(1, plainCommands.TIME),
+  TIME: simpleCommand(plainCommands.TIME),
   AUTH: { arity: -2, allowsUnauthenticated: true, run: auth },
   HELLO: { arity: -1, allowsUnauthenticated: true, run: hello },
   QUIT: {

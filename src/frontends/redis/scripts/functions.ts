@@ -66,7 +66,9 @@ export class Functions {
     const found = functions.find((one) => one.name === name);
     if (found === undefined) throw new RedisError('ERR Function not found');
     const code = source.slice(source.indexOf('\n') + 1);
-    return `#!lua flags=${found.flags.join(',')}\n${registering}${code}\nreturn functions['${name}'](KEYS, ARGV)`;
+    // A stored library may have flags that a script cannot have.
+    const flags = found.flags.includes('no-writes') ? 'no-writes' : '';
+    return `#!lua flags=${flags}\n${registering}${code}\nreturn functions['${name}'](KEYS, ARGV)`;
   }
 
   /**

@@ -1,3 +1,4 @@
+import { randomInt } from 'node:crypto';
 import { assert } from '../../../base/assert.js';
 import { compiledScriptBytesMax, compiledScriptsMax } from '../limits.js';
 import {
@@ -30,6 +31,9 @@ const allocatorHeaderBytes = 64;
 
 /** The minimum size that is counted for a value. */
 const valueBytes = 16;
+
+/** The sandbox seeds math.random() from this library, and then hides it. */
+const entropy: LuaLibraries[string] = { new_seed: () => [randomInt(2 ** 31)] };
 
 export interface LuaLimits {
   /** Instructions of Lua's virtual machine. */
@@ -185,7 +189,7 @@ export class LuaMachine {
     const lua = this.#lua;
     const L = lua._lua_newstate(this.#allocator, 0);
     lua._luaL_openlibs(L);
-    for (const [name, library] of Object.entries(libraries)) {
+    for (const [name, library] of Object.entries({ ...libraries, entropy })) {
       this.#setGlobal(L, name, () => this.#pushLibrary(L, library));
     }
     for (const code of [this.#options.sandbox ?? '', sandbox]) {

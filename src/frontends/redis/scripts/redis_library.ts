@@ -45,6 +45,11 @@ function errorReply(args: readonly LuaValue[]): LuaValue[] {
   return [toLuaRecord({ err: text.startsWith('-') ? text.slice(1) : text.includes(' ') ? text : `ERR ${text}` })];
 }
 
+function hashText(args: readonly LuaValue[]): LuaValue[] {
+  if (args.length !== 1) throw toLuaError('ERR wrong number of arguments');
+  return [createHash('sha1').update(stringArgument(args), 'latin1').digest('hex')];
+}
+
 /** The `redis` library of Redis 7. */
 export function redisLibrary(store: ScriptCallTarget): LuaLibraries[string] {
   const runCommand = (args: readonly LuaValue[]): ReturnType<ScriptCallTarget['call']> => {
@@ -80,7 +85,7 @@ export function redisLibrary(store: ScriptCallTarget): LuaLibraries[string] {
     pcall: protectedCall,
     error_reply: errorReply,
     status_reply: (args) => [toLuaRecord({ ok: stringArgument(args) })],
-    sha1hex: (args) => [createHash('sha1').update(stringArgument(args), 'latin1').digest('hex')],
+    sha1hex: hashText,
     log,
     setresp: setProtocol,
     // Skerry always replicates the effects of a script, not the script itself.

@@ -30,6 +30,21 @@ function pcall(...)
   return as_text(protected(...))
 end
 
+-- The state of the generator is part of the memory image, so every script would draw the same numbers.
+local new_seed, random, randomseed, is_seeded = entropy.new_seed, math.random, math.randomseed, false
+entropy = nil
+function math.randomseed(...)
+  is_seeded = true
+  return randomseed(...)
+end
+function math.random(...)
+  if not is_seeded then
+    is_seeded = true
+    randomseed(new_seed())
+  end
+  return random(...)
+end
+
 setmetatable(_G, {
   __index = function(_, name)
     error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)

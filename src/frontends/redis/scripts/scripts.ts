@@ -31,13 +31,25 @@ interface Script {
   readonly isReadOnly: boolean;
 }
 
-export type PlainCommand = (args: Request, nowMs: number) => Reply;
+export interface PlainCommand {
+  readonly arity: number;
+  /** @throws RedisError */
+  readonly run: (args: Request, nowMs: number) => Reply;
+}
+
+function ping([message, more]: Request): Reply {
+  if (more !== undefined) throw new RedisError("ERR wrong number of arguments for 'ping' command");
+  return message ?? new Status('PONG');
+}
 
 /** Commands that need only the current time. They are available to both clients and scripts. */
 export const plainCommands = {
-  PING: ([message]) => message ?? new Status('PONG'),
-  ECHO: ([message = none]) => message,
-  TIME: (_args, nowMs) => [String(Math.floor(nowMs / 1000)), String(Math.floor((nowMs % 1000) * 1000))],
+  PING: { arity: -1, run: ping },
+  ECHO: { arity: 2, run: ([message = none]) => message },
+  TIME: {
+    arity: 1,
+    run: (_args, nowMs) => [String(Math.floor(nowMs / 1000)), String(Math.floor((nowMs % 1000) * 1000))],
+  },
 } satisfies Readonly<Record<string, PlainCommand>>;
 
 /**
@@ -159,7 +171,10 @@ export class Scripts {
     const { memory } = tx;
     const run = (): Reply | Promise<Reply> => {
       const plain = (plainCommands as Readonly<Record<string, PlainCommand>>)[word];
-      if (plain !== undefined) return plain(request, keys.nowMs);
+      if (plain !== undefined) {
+        checkArguments(word, plain, request);
+        return plain.run(request, keys.nowMs);
+      }
       const command = requireScriptCommand(word, this.#callable[word], isReadOnly);
       checkArguments(word, command, request);
       caller.authorize(word, command, extractKeys(command, request));
@@ -220,6 +235,9 @@ function parseInput(args: Request): ScriptInput {
   return { keys, args: args.slice(2 + keys.length) };
 }
 
+/** The flags of Redis 7. Only `no-writes` has an effect. */
+const scriptFlags = new Set(['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys']);
+
 /** Parses and removes an optional shebang line, such as `#!lua flags=no-writes`. */
 function withoutShebang({ source, isReadOnly }: Script): { readonly source: string; readonly isReadOnly: boolean } {
   if (!source.startsWith('#!')) return { source, isReadOnly };
@@ -230,6 +248,8 @@ function withoutShebang({ source, isReadOnly }: Script): { readonly source: stri
   const other = options.find((option) => !option.startsWith('flags='));
   if (other !== undefined) throw new RedisError(`ERR Unknown lua shebang option: ${other}`);
   const flags = options.flatMap((option) => option.slice('flags='.length).split(','));
+  const unknown = flags.find((flag) => flag !== '' && !scriptFlags.has(flag));
+  if (unknown !== undefined) throw new RedisError(`ERR Unexpected flag in script shebang: ${unknown.slice(0, 128)}`);
   return { source: source.slice(line.length), isReadOnly: isReadOnly || flags.includes('no-writes') };
 }
 
@@ -240,7 +260,7 @@ function requireScriptCommand(name: string, command: RedisCommand | undefined, i
   throw new RedisError('ERR Write commands are not allowed from read-only scripts.');
 }
 
-function checkArguments(name: string, command: RedisCommand, args: Request): void {
+function checkArguments(name: string, command: Pick<RedisCommand, 'arity'>, args: Request): void {
   try {
     checkArity(name, command, args);
   } catch {

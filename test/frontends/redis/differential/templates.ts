@@ -160,7 +160,7 @@ export const families: Readonly<Record<string, Family>> = {
       `((ZUNIONSTORE | ZINTERSTORE) <key> <keys> ${combining} | ZDIFFSTORE <key> <keys>)`,
       'ZINTERCARD <keys> [LIMIT <count>]',
       'ZRANDMEMBER <key> [<draws> [WITHSCORES]]',
-      `ZSCAN <key> ${scan}`,
+      `ZSCAN <key> ${scan} [NOSCORES]`,
       `SORT <key> ${limit} [DESC] ALPHA`,
       `ZRANGESTORE unsorted <key> 0 -1 ; SORT unsorted BY nosort ${limit} [DESC] ; DEL unsorted`,
     ],
