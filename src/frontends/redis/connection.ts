@@ -21,11 +21,11 @@ import {
   unreadRepliesMax,
 } from './limits.js';
 import { peerCommand } from './peers.js';
-import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
+import { CommandFormError, Push, queued, RedisError, type Reply, Several, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
 import { toErrorReply, type Task } from './slot_queues.js';
-import { waitElsewhere } from './waiters.js';
+import { type BlockedCommand, waitElsewhere } from './waiters.js';
 
 /** The part of a socket that a connection uses. */
 export interface ClientSocket {
@@ -54,7 +54,11 @@ interface PendingReply {
   begin: (() => void) | null;
   /** Set for a request with a known command, unless it was rejected. */
   call: Call | null;
+  /** True if CLIENT REPLY has turned this reply off. */
+  isMuted?: boolean;
 }
+
+const noReply = new Several([]);
 
 /** The details of a request for the statistics and the slow log. */
 interface Call {
@@ -94,8 +98,7 @@ export class Connection extends RedisSession {
   /** True once the connection accepts no more requests. */
   #isOver = false;
   #isClosed = false;
-  /** Cancels the blocked command, if there is one. */
-  #cancelWait: (() => void) | null = null;
+  #blocked: BlockedCommand | null = null;
 
   constructor(frontend: Frontend, id: number, socket: ClientSocket, identity: Identity) {
     super(frontend, id, identity);
@@ -109,7 +112,7 @@ export class Connection extends RedisSession {
   }
 
   get isBlocked(): boolean {
-    return this.#cancelWait !== null;
+    return this.#blocked !== null;
   }
 
   get unsentBytes(): number {
@@ -135,7 +138,7 @@ export class Connection extends RedisSession {
   /** Handles the end of the client's input. Received requests still run, but none of them may block. */
   onInputEnd(): void {
     this.#isEnded = true;
-    if (this.#cancelWait !== null) this.#socket.destroy();
+    if (this.#blocked !== null) this.#socket.destroy();
     else this.handleHeld();
   }
 
@@ -145,7 +148,7 @@ export class Connection extends RedisSession {
     this.#isClosed = true;
     this.#held = [];
     this.#pendingReplies = [];
-    this.#cancelWait?.();
+    this.#blocked?.cancel();
     this.unsubscribe();
   }
 
@@ -168,6 +171,10 @@ export class Connection extends RedisSession {
     const pending: PendingReply = { protocol: this.protocol, bytes: 0, reply: message, begin: null, call: null };
     this.#pendingReplies.splice(next === -1 ? this.#pendingReplies.length : next, 0, pending);
     this.#flushSoon();
+  }
+
+  unblock(error?: RedisError): boolean {
+    return this.#blocked?.unblock(error) ?? false;
   }
 
   kill(): void {
@@ -196,7 +203,7 @@ export class Connection extends RedisSession {
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
     // disconnect. Otherwise pause immediately, so that the end of the input cannot overtake held requests
     // and lose them.
-    const isFull = this.#cancelWait === null ? this.#held.length > 0 : sumRequestBytes(this.#held) > heldBytesMax;
+    const isFull = this.#blocked === null ? this.#held.length > 0 : sumRequestBytes(this.#held) > heldBytesMax;
     if (isFull === this.#isPaused) return;
     this.#isPaused = isFull;
     if (isFull) this.#socket.pause();
@@ -212,6 +219,8 @@ export class Connection extends RedisSession {
     const args = request.slice(1);
     const pending = this.#enqueueReply(request);
     const name = toKeyword(request[0]);
+    if (this.replyMode !== 'off') this.replyMode = this.replyMode === 'skip-next' ? 'skip' : 'on';
+    pending.isMuted = this.replyMode !== 'on';
     this.activeAtMs = this.frontend.runtime.nowMs();
     if (this.frontend.commands[name] !== undefined || (name !== peerCommand && sessionCommands[name] !== undefined)) {
       this.lastCommand = name;
@@ -283,6 +292,7 @@ export class Connection extends RedisSession {
     } else if (this.#orderedTasks > 0) this.#submitOrdered(task, pending);
     else if (command.isScript === true) this.#afterEarlier(pending, () => this.#submitOrdered(task, pending));
     else queues.submit(task);
+    if (command.adds !== undefined) this.frontend.waiters.serve(command.adds(args), this.database);
   }
 
   /**
@@ -364,8 +374,9 @@ export class Connection extends RedisSession {
       return;
     }
     const reply = run();
-    // HELLO also changes the protocol of its own reply.
+    // HELLO and CLIENT REPLY also apply to their own replies.
     pending.protocol = this.protocol;
+    pending.isMuted = this.replyMode !== 'on';
     if (reply instanceof Promise) void reply.catch(toErrorReply).then((settled) => this.#settle(pending, settled));
     else this.#settle(pending, reply);
   }
@@ -377,16 +388,16 @@ export class Connection extends RedisSession {
     this.#flush();
   }
 
-  /** Runs a blocking command. `begin` returns a function that cancels it when the client disconnects. */
-  async #waitFor(begin: (settle: (reply: Reply) => void) => () => void): Promise<Reply> {
+  /** Runs a blocking command. */
+  async #waitFor(begin: (settle: (reply: Reply) => void) => BlockedCommand): Promise<Reply> {
     try {
       return await new Promise((settle) => {
-        this.#cancelWait = begin(settle);
+        this.#blocked = begin(settle);
         if (this.#isEnded) this.#socket.destroy();
         else this.handleHeld();
       });
     } finally {
-      this.#cancelWait = null;
+      this.#blocked = null;
     }
   }
 
@@ -438,7 +449,8 @@ export class Connection extends RedisSession {
     if (pending.call !== null) this.#record(pending.call, reply instanceof RedisError);
     if (reply instanceof RedisError) this.frontend.statistics.addError(reply);
     if (this.#isClosed) return;
-    pending.reply = reply;
+    // As in Redis, the confirmations of subscriptions count as messages.
+    pending.reply = pending.isMuted === true && !(reply instanceof Push || reply instanceof Several) ? noReply : reply;
     const unreadBytes = this.#socket.writableLength + this.#pendingBytes;
     const isUnauthenticated =
       unreadBytes > unauthenticatedUnreadBytesMax && this.frontend.admit(this.credentials).error !== undefined;
@@ -446,7 +458,7 @@ export class Connection extends RedisSession {
       this.#disconnect('disconnected a client that does not read its replies');
       return;
     }
-    const bytes = estimateReplyBytes(reply);
+    const bytes = estimateReplyBytes(pending.reply);
     pending.bytes += bytes;
     this.#pendingBytes += bytes;
     if (pending === this.#pendingReplies[0]) this.#flushSoon();

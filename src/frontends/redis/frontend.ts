@@ -85,6 +85,8 @@ export abstract class RedisSession implements RedisCaller {
   /** RESP2 or RESP3. */
   protocol = 2;
   database = 0;
+  /** Set by CLIENT REPLY. `skip-next` becomes `skip` for the next request, and then `on`. */
+  replyMode: 'on' | 'off' | 'skip-next' | 'skip' = 'on';
   transaction: OpenTransaction | null = null;
   /** The revisions of the watched keys, with 0 for a key that did not exist. */
   readonly watched = new Map<string, { readonly database: number; readonly key: Buffer; readonly revision: number }>();
@@ -120,6 +122,9 @@ export abstract class RedisSession implements RedisCaller {
   /** Sends a Pub/Sub message. A client that does not read its messages is disconnected. */
   abstract push(message: Reply): void;
 
+  /** Ends a blocking command with this error, or else as a timeout does. Returns false if there is none. */
+  abstract unblock(error?: RedisError): boolean;
+
   /** Stops reading requests and closes the connection after the last reply. */
   abstract finish(): void;
 
@@ -146,6 +151,7 @@ export abstract class RedisSession implements RedisCaller {
     this.name = '';
     this.protocol = 2;
     this.database = 0;
+    this.replyMode = 'on';
     this.transaction = null;
     this.watched.clear();
     this.unsubscribe();

@@ -118,10 +118,9 @@ export class RedisServer {
   async #accept(socket: Socket): Promise<void> {
     const rejection = checkPeerCertificate(socket, this.#options.tls);
     if (rejection !== null) {
-      // A socket with unread input never closes, and neither does one whose client keeps its side open.
+      // A socket with unread input never closes.
       socket.resume().end(`-NOAUTH ${rejection}\r\n`);
-      const timer = this.#options.runtime.after(lingerMs, () => socket.destroy());
-      socket.once('close', () => timer.cancel());
+      this.#linger(socket);
       return;
     }
     const frontend = await this.#frontend;
@@ -133,11 +132,18 @@ export class RedisServer {
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));
     socket.once('end', () => connection.onInputEnd());
+    socket.once('finish', () => this.#linger(socket));
     socket.on('drain', () => connection.handleHeld());
     socket.once('close', () => {
       this.#connections.delete(connection);
       connection.onClose();
     });
+  }
+
+  /** Closes a socket after its last reply, even if the client keeps its side open. */
+  #linger(socket: Socket): void {
+    const timer = this.#options.runtime.after(lingerMs, () => socket.destroy());
+    socket.once('close', () => timer.cancel());
   }
 
   async #open(): Promise<Frontend> {

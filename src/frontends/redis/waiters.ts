@@ -3,7 +3,7 @@ import { toMapKey } from '../../model/encoded_key.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
-import type { Waiting } from './commands/command.js';
+import type { Addition, Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
 import { decodeHead, type HeadContent, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
@@ -17,6 +17,17 @@ import { toErrorReply, type SlotQueues } from './slot_queues.js';
 /** Used in place of a reply when the store shuts down, so that the client reconnects to another store. */
 export const waitElsewhere = new RedisError('UNBLOCKED this store is shutting down');
 
+/** The handle of a blocking command in progress. */
+export interface BlockedCommand {
+  /** Call it when the client disconnects. An element that is being taken is put back. */
+  readonly cancel: () => void;
+  /**
+   * Ends the wait with this error, or else as a timeout does. An attempt that is in progress can still return
+   * an element. Returns false if the wait has already ended.
+   */
+  readonly unblock: (error?: RedisError) => boolean;
+}
+
 /** A blocked client. */
 interface Waiter {
   readonly waiting: Waiting;
@@ -29,8 +40,10 @@ interface Waiter {
   readonly database: number;
   readonly settle: (reply: Reply) => void;
   timer: TimerHandle | null;
-  /** True after the timeout. An attempt that is in progress can still return an element. */
-  isExpired: boolean;
+  /** Set after the timeout to its reply. An attempt that is in progress can still return an element. */
+  expiredWith: Reply | undefined;
+  /** True once an attempt has found nothing. */
+  isBlocked: boolean;
   /** True while an attempt is in progress. `again` is set if elements may have arrived since it began. */
   isTrying: boolean;
   again: boolean;
@@ -51,6 +64,9 @@ interface AwaitedKey {
  * The clients that are blocked until a collection has elements (BLPOP and similar commands). A watch on the
  * key reports the number of elements, and that many clients try to take one. The clients of one store are
  * served in arrival order. There is no order between the clients of different stores.
+ *
+ * A push through this store does not wait for the watch. It queues the attempts directly behind itself, so
+ * that, as in Redis, a later command cannot take the element from a client that was already blocked.
  */
 export class BlockedClients {
   readonly #client: KeyspaceClient;
@@ -59,8 +75,9 @@ export class BlockedClients {
   readonly #logger: Logger;
   /** Keyed by the row key in latin1. */
   readonly #awaitedKeys = new Map<string, AwaitedKey>();
-  /** The number of blocked clients. */
+  /** The number of blocking commands in progress, and of those that have found nothing so far. */
   count = 0;
+  blocked = 0;
   #isClosed = false;
   /** The attempts in progress, and the elements that are being put back. */
   #unsettled = 0;
@@ -74,11 +91,16 @@ export class BlockedClients {
   }
 
   /**
-   * Runs a blocking command. `settle` is called once. Returns a function that cancels the command when the
-   * client disconnects.
+   * Runs a blocking command. `settle` is called once.
    * @throws RedisError
    */
-  wait(waiting: Waiting, args: Request, keys: readonly Buffer[], settle: Waiter['settle'], database = 0): () => void {
+  wait(
+    waiting: Waiting,
+    args: Request,
+    keys: readonly Buffer[],
+    settle: Waiter['settle'],
+    database = 0,
+  ): BlockedCommand {
     if (this.count >= waitersMax) {
       throw new RedisError(`ERR this store already has ${waitersMax} blocked clients; use another store`);
     }
@@ -86,12 +108,13 @@ export class BlockedClients {
     const rows = waiting.sources(args).map((key) => keyRow(key, database));
     const state = {
       timer: null,
-      isExpired: this.#isClosed,
+      expiredWith: this.#isClosed ? waiting.nothing : undefined,
+      isBlocked: false,
       isTrying: false,
       again: false,
       isOver: false,
       takenIn: null,
-    };
+    } as const;
     const waiter: Waiter = {
       waiting,
       args,
@@ -108,7 +131,25 @@ export class BlockedClients {
     this.#attempt(waiter, true);
     if (timeoutMs > 0)
       waiter.timer = this.#runtime.after(Math.min(timeoutMs, waitingMsMax), () => this.#expire(waiter));
-    return () => this.#end(waiter, waiting.nothing);
+    return { cancel: () => this.#end(waiter, waiting.nothing), unblock: (error) => this.#expire(waiter, error) };
+  }
+
+  /**
+   * Queues attempts for the clients that an addition may unblock, and for those that their moves may unblock
+   * in turn. Call it directly after submitting the command. The watch covers every client that this misses.
+   */
+  serve(addition: Addition, database: number): void {
+    if (this.count === 0) return;
+    const additions = [addition];
+    for (const { key, count } of additions) {
+      let left = count;
+      for (const waiter of this.#awaitedKeys.get(toMapKey(keyRow(key, database)))?.waiters ?? []) {
+        if (waiter.isTrying) continue;
+        this.#retry(waiter);
+        if (waiter.waiting.adds !== undefined) additions.push(waiter.waiting.adds(waiter.args));
+        if (--left === 0) break;
+      }
+    }
   }
 
   /** Unblocks all clients. An attempt that is in progress can still return an element. */
@@ -126,9 +167,11 @@ export class BlockedClients {
     if (--this.#unsettled === 0) this.#onSettled();
   }
 
-  #expire(waiter: Waiter): void {
-    waiter.isExpired = true;
-    if (!waiter.isTrying) this.#end(waiter, waiter.waiting.nothing);
+  #expire(waiter: Waiter, reply: Reply = waiter.waiting.nothing): boolean {
+    if (waiter.isOver || waiter.expiredWith !== undefined) return false;
+    waiter.expiredWith = reply;
+    if (!waiter.isTrying) this.#end(waiter, reply);
+    return true;
   }
 
   #end(waiter: Waiter, reply: Reply): void {
@@ -136,6 +179,7 @@ export class BlockedClients {
     waiter.isOver = true;
     waiter.timer?.cancel();
     this.count--;
+    if (waiter.isBlocked) this.blocked--;
     for (const awaited of this.#findKeys(waiter)) {
       awaited.waiters.delete(waiter);
       if (awaited.waiters.size === 0) {
@@ -153,7 +197,7 @@ export class BlockedClients {
   }
 
   #attempt(waiter: Waiter, isFirst: boolean): void {
-    const { nothing } = waiter.waiting;
+    const { nothing, adds } = waiter.waiting;
     waiter.isTrying = true;
     this.#unsettled++;
     this.#queues.submit({
@@ -170,7 +214,14 @@ export class BlockedClients {
         }
         this.#settleOne();
         if (waiter.isOver) return;
-        if (reply !== nothing || waiter.isExpired) this.#end(waiter, reply);
+        if (isFirst && reply === nothing) {
+          waiter.isBlocked = true;
+          this.blocked++;
+        }
+        if (reply !== nothing) {
+          this.#end(waiter, reply);
+          if (isFirst && adds !== undefined) this.serve(adds(waiter.args), waiter.database);
+        } else if (waiter.expiredWith !== undefined) this.#end(waiter, waiter.expiredWith);
         else if (waiter.again) this.#retry(waiter);
         else for (const awaited of this.#findKeys(waiter)) if (awaited.watch === null) void this.#follow(awaited);
       },

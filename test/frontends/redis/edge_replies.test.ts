@@ -72,3 +72,63 @@ t.test('the Lua libraries round ties to even, take numbers in strings, and keep 
   t.equal(await run('cjson.encode(999999999999745)'), '$19 9.9999999999974e+14');
   t.equal(await run(String.raw`cjson.decode('"\255\\u00e9\\\\u00e9"')`), '$9 \xff\xc3\xa9\\u00e9');
 });
+
+t.test('LPOS rejects a rank that cannot be negated', async (t) => {
+  t.match(await call('LPOS none a RANK -9223372036854775808'), /^-ERR value is out of range, /);
+  t.equal(await call('LPOS none a RANK -9223372036854775807'), '$-1');
+});
+
+t.test('timeouts and float increments can be hexadecimal', async (t) => {
+  t.equal(await call('BLPOP none 0x.01'), '*-1');
+  t.equal(await call('BLPOP none 0xffffffffffffffff'), '-ERR timeout is out of range');
+  t.equal(await call('BLPOP none -0x1'), '-ERR timeout is negative');
+  t.equal(await call('INCRBYFLOAT float 0X1.8p-1'), '$4 0.75');
+  t.equal(await call('HINCRBYFLOAT floats a -0x20000000000001'), '$17 -9007199254740993');
+  for (const invalid of ['0x', '0x.', '0x1p', '0x1p99999999999', '0x1p16384']) {
+    t.equal(await call(`INCRBYFLOAT float ${invalid}`), '-ERR value is not a valid float', invalid);
+  }
+});
+
+t.test('PING, ECHO and TIME check the number of their arguments, also in a script', async (t) => {
+  t.equal(await call('PING a b'), "-ERR wrong number of arguments for 'ping' command");
+  for (const words of ["'PING', 'a', 'b'", "'ECHO'", "'TIME', 'a'"]) {
+    t.match(await client.call('EVAL', `return redis.pcall(${words})`, '0'), /^-ERR wrong number of arg/i, words);
+  }
+  await call('SUBSCRIBE news');
+  t.equal(await call('PING a b'), "-ERR wrong number of arguments for 'ping' command");
+  await call('UNSUBSCRIBE');
+});
+
+t.test('INFO reports that no change is unsaved', async (t) => {
+  await call('SET k v');
+  t.match(await call('INFO persistence'), / rdb_changes_since_last_save:0 /);
+});
+
+t.test('math.random() differs between the runs of a script, unless the script sets a seed', async (t) => {
+  const countResults = async (source: string): Promise<number> =>
+    new Set(await Promise.all([1, 2, 3, 4].map(() => client.call('EVAL', source, '0')))).size;
+  // table.sort() moves a script to a worker thread.
+  for (const begin of ['', 'table.sort({})']) {
+    t.equal(await countResults(`${begin} return math.random(2e9)`), 4);
+    t.equal(await countResults(`${begin} math.randomseed(1) return math.random(2e9)`), 1);
+  }
+});
+
+t.test('a script with a misspelled flag does not run', async (t) => {
+  const run = (flags: string): Promise<string> => client.call('EVAL', `#!lua flags=${flags}\nreturn 1`, '0');
+  t.equal(await run('no-write'), '-ERR Unexpected flag in script shebang: no-write');
+  for (const flags of ['', 'no-writes,allow-oom,allow-stale,no-cluster,allow-cross-slot-keys'])
+    t.equal(await run(flags), ':1');
+});
+
+t.test('redis.sha1hex() takes one argument', async (t) => {
+  for (const args of ['', "'a', 'b'"]) {
+    t.match(await client.call('EVAL', `return redis.sha1hex(${args})`, '0'), /^-ERR wrong number of arguments/);
+  }
+});
+
+t.test('ZSCAN can leave out the scores', async (t) => {
+  await call('ZADD scanned 1 a');
+  t.equal(await call('ZSCAN scanned 0 NOSCORES'), '*2 $1 0 *1 $1 a');
+  t.equal(await call('ZSCAN scanned 0 NOVALUES'), '-ERR syntax error');
+});

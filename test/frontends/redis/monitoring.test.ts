@@ -170,7 +170,12 @@ t.test('these commands need grants for the whole keyspace', async (t) => {
   await client.auth('wide');
   t.match(await client.info(), /Keyspace/);
   t.equal(await call('CONFIG RESETSTAT'), 'OK');
-  for (const command of ['CLIENT KILL TYPE normal', 'SLOWLOG RESET', 'CONFIG SET slowlog-max-len 1']) {
+  for (const command of [
+    'CLIENT KILL TYPE normal',
+    'CLIENT UNBLOCK 1',
+    'SLOWLOG RESET',
+    'CONFIG SET slowlog-max-len 1',
+  ]) {
     await assertRejects(t, call(command), { message: /^NOPERM .* requires the admin grant/ }, command);
   }
 });

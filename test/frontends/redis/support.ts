@@ -12,6 +12,7 @@ import { shardsFirst } from '../../../src/frontends/redis/limits.js';
 import { SlotQueues } from '../../../src/frontends/redis/slot_queues.js';
 import { BlockedClients } from '../../../src/frontends/redis/waiters.js';
 import { startCluster, type TestCluster } from '../../../src/testing/index.js';
+import { until } from '../../placement/support/running_members.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
 
 export interface RedisCluster {
@@ -93,4 +94,10 @@ export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {
     while (!(await knowsAll())) await sleep(20);
   }
   return { cluster, ports, connect };
+}
+
+/** Resolves once the store has `count` blocked clients. */
+export async function blocked(redis: Redis, count: number): Promise<void> {
+  const line = `blocked_clients:${count}\r`;
+  await until(line, async () => (await redis.info('clients')).includes(line));
 }

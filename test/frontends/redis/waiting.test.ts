@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import type { Redis } from 'ioredis';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { silentLogger } from '../../../src/base/logger.js';
@@ -12,10 +11,9 @@ import { distinctSlots } from '../../../src/frontends/redis/data/rows.js';
 import { waitersMax } from '../../../src/frontends/redis/limits.js';
 import type { Reply } from '../../../src/frontends/redis/protocol/reply.js';
 import type { Request } from '../../../src/frontends/redis/protocol/request_parser.js';
-import { until } from '../../placement/support/running_members.js';
 import { waitElsewhere } from '../../../src/frontends/redis/waiters.js';
 import { assertMatch, assertRejects, assertThrows } from '../../support/assertions.js';
-import { queuesFor, redisFor } from './support.js';
+import { blocked, queuesFor, redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
 function commandOf(line: string): { readonly command: RedisCommand; readonly args: Request } {
@@ -30,12 +28,6 @@ function withTransaction(client: KeyspaceClient, transaction: KeyspaceClient['tr
       return typeof found === 'function' ? (found.bind(target) as unknown) : found;
     },
   });
-}
-
-/** Resolves once the store has `count` blocked clients. */
-async function blocked(redis: Redis, count: number): Promise<void> {
-  const line = `blocked_clients:${count}\r`;
-  await until(line, async () => (await redis.info('clients')).includes(line));
 }
 
 t.test('blocked clients receive elements from any store, in arrival order', async (t) => {
@@ -133,7 +125,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
     const before = await run(look);
     const { command, args } = commandOf(pop);
     await new Promise<void>((resolve) => {
-      leave = waiters.wait(must(command.waiting, pop), args, extractKeys(command, args), () => resolve());
+      leave = waiters.wait(must(command.waiting, pop), args, extractKeys(command, args), () => resolve()).cancel;
     });
     t.strictNotSame(await run(look), before, `${pop} has taken something`);
     t.strictSame(await run(look), before);
@@ -164,7 +156,7 @@ async function leaveDuringPop(t: Test, failures: SkerryError[]) {
   };
   await call('RPUSH jobs one');
   const { command, args } = commandOf('BLPOP jobs 0');
-  const cancel = waiters.wait(must(command.waiting, 'it waits'), args, extractKeys(command, args), () => undefined);
+  const { cancel } = waiters.wait(must(command.waiting, 'it waits'), args, extractKeys(command, args), () => undefined);
   leave = (): void => {
     hasLeft = true;
     cancel();
@@ -269,7 +261,8 @@ t.test('limits the number of blocked clients of a store', async (t) => {
   const { waiters } = await queuesFor(t);
   const { waiting } = must(commands['BLPOP'], 'BLPOP');
   const args = [Buffer.from('jobs'), Buffer.from('0')];
-  const wait = (): (() => void) => waiters.wait(must(waiting, 'it waits'), args, args.slice(0, 1), () => undefined);
+  const wait = (): (() => void) =>
+    waiters.wait(must(waiting, 'it waits'), args, args.slice(0, 1), () => undefined).cancel;
   const leave = Array.from({ length: waitersMax }, wait);
   assertThrows(t, wait, { message: /^ERR this store already has 10000 blocked clients/ });
   leave[0]?.();

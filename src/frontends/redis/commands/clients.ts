@@ -5,7 +5,7 @@ import { argument, none, toKeyword } from './command.js';
 import { integerWithin, parseInt64Argument } from './numbers.js';
 import { findSubcommand, type Subcommands } from './subcommands.js';
 
-/** CLIENT. Listing and killing cover the connections of all stores, so a filter travels as its arguments. */
+/** CLIENT. LIST, KILL and UNBLOCK cover the connections of all stores, so a filter travels as its arguments. */
 
 type ClientFilter = (session: RedisSession) => boolean;
 
@@ -138,6 +138,37 @@ async function killClients(session: RedisSession, [, ...args]: Request): Promise
   return isAddress ? ok : count;
 }
 
+/**
+ * `id [TIMEOUT | ERROR]`. Returns whether that client was blocked at this store.
+ * @throws RedisError
+ */
+export function unblockOwnClient(frontend: Frontend, [text = none, option, more]: Request): boolean {
+  if (more !== undefined) throw syntaxError();
+  const reason = option === undefined ? 'TIMEOUT' : toKeyword(option);
+  if (reason !== 'TIMEOUT' && reason !== 'ERROR') {
+    throw new RedisError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
+  }
+  const wanted = Number(parseInt64Argument(text));
+  const error = reason === 'ERROR' ? new RedisError('UNBLOCKED client unblocked via CLIENT UNBLOCK') : undefined;
+  return listClients(frontend).some((session) => session.id === wanted && session.unblock(error));
+}
+
+async function unblockClient(session: RedisSession, [, ...args]: Request): Promise<Reply> {
+  session.requireAdmin('client|unblock');
+  if (unblockOwnClient(session.frontend, args)) return 1;
+  const elsewhere = await session.frontend.peers.sendRequest(['CLIENTS', 'unblock', ...args]);
+  return elsewhere.includes(true) ? 1 : 0;
+}
+
+function setReplyMode(session: RedisSession, [, option]: Request): Reply {
+  const mode = toKeyword(option);
+  if (mode === 'ON') session.replyMode = 'on';
+  else if (mode === 'OFF') session.replyMode = 'off';
+  else if (mode !== 'SKIP') throw syntaxError();
+  else if (session.replyMode !== 'off') session.replyMode = 'skip-next';
+  return ok;
+}
+
 function setName(session: RedisSession, [, name = none]: Request): Reply {
   session.name = parseClientName(name);
   return ok;
@@ -159,6 +190,8 @@ const subcommands: Subcommands<SessionCommand['run']> = {
   INFO: { arity: 2, usage: '', run: (session) => new Verbatim(describeClient(session)) },
   LIST: { arity: -2, usage: '[TYPE NORMAL|PUBSUB | ID id [id ...]]', run: describeAllClients },
   KILL: { arity: -3, usage: 'address | (ID|TYPE|USER|ADDR|LADDR|MAXAGE|SKIPME value) ...', run: killClients },
+  UNBLOCK: { arity: -3, usage: 'id [TIMEOUT|ERROR]', run: unblockClient },
+  REPLY: { arity: 3, usage: 'ON|OFF|SKIP', run: setReplyMode },
   // These are no-ops, because there is no eviction.
   'NO-EVICT': { arity: 3, usage: 'ON|OFF', run: () => ok },
   'NO-TOUCH': { arity: 3, usage: 'ON|OFF', run: () => ok },

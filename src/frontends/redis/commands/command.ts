@@ -37,6 +37,14 @@ export interface RedisCommand {
   readonly put?: (args: Request, nowMs: number) => RedisRow | null;
   /** Set for a blocking command. It never blocks inside a transaction or script. */
   readonly waiting?: Waiting;
+  /** Set if the command adds elements for which clients may be blocked. It must not throw. */
+  readonly adds?: ((args: Request) => Addition) | undefined;
+}
+
+/** A key, and the most elements that a command can add to it. */
+export interface Addition {
+  readonly key: Buffer;
+  readonly count: number;
 }
 
 /** The row's buffers are only valid until the next event, and so is a reply that refers to them. */
@@ -63,7 +71,7 @@ export interface RedisCaller {
 }
 
 /** Describes how a blocking command waits for a collection to have elements. */
-export interface Waiting {
+export interface Waiting extends Pick<RedisCommand, 'adds'> {
   readonly type: CollectionType;
   /**
    * Returns the keys to wait for. An element in any one of them is enough.

@@ -37,7 +37,7 @@ function describeClients(frontend: Frontend): Fields {
   const clients = listClients(frontend);
   return {
     connected_clients: clients.length,
-    blocked_clients: frontend.waiters.count,
+    blocked_clients: frontend.waiters.blocked,
     pubsub_clients: clients.filter(({ isSubscribed }) => isSubscribed).length,
   };
 }
@@ -110,7 +110,14 @@ const sections: Readonly<Record<string, (frontend: Frontend) => Fields>> = {
   Server: describeServer,
   Clients: describeClients,
   Memory: describeMemory,
-  Persistence: () => ({ loading: 0, rdb_bgsave_in_progress: 0, aof_enabled: 1, aof_rewrite_in_progress: 0 }),
+  // Every change is synced before its reply, so none is unsaved.
+  Persistence: () => ({
+    loading: 0,
+    rdb_changes_since_last_save: 0,
+    rdb_bgsave_in_progress: 0,
+    aof_enabled: 1,
+    aof_rewrite_in_progress: 0,
+  }),
   Stats: describeStatistics,
   Replication: () => ({ role: 'master', connected_slaves: 0 }),
   CPU: describeProcessor,

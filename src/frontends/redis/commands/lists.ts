@@ -4,17 +4,18 @@ import { noArray, ok, RedisError, syntaxError, type Reply } from '../protocol/re
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, toKeyword } from './command.js';
 import { sizeCommand } from './elements.js';
-import { parseCount, parseIntegerArgument, integerWithin, parseIndexRange } from './numbers.js';
+import { parseCount, parseIntegerArgument, integerWithin, parseIndexRange, parseSignedCount } from './numbers.js';
 import { blockingPop, type PopSpec, popSeveral, blockingCommand } from './taking.js';
 
 function push(side: Side, onlyIfThere: boolean): RedisCommand {
-  return onKey('both', -3, async (keys, [key = none, ...values]) => {
+  const command = onKey('both', -3, async (keys, [key = none, ...values]) => {
     const list = await RedisList.open(keys, key);
     if (onlyIfThere && list.size === 0) return 0;
     list.push(side, values);
     list.save();
     return list.size;
   });
+  return { ...command, adds: (args) => ({ key: argument(args, 0), count: args.length - 1 }) };
 }
 
 /** Returns null if the list does not exist. */
@@ -57,6 +58,7 @@ function move(arity: number, sides: (args: Request) => readonly [Side, Side], is
     type: 'list',
     sources: (args) => args.slice(0, 1),
     keys: firstTwoAreKeys,
+    adds: (args) => ({ key: argument(args, 1), count: 1 }),
     take: async (keys, from, args) => {
       const [fromSide, toSide] = sides(args);
       const to = argument(args, 1);
@@ -175,7 +177,7 @@ async function position(keys: Keys, [key = none, value = none, ...options]: Requ
   for (let at = 0; at < options.length; at += 2) {
     const word = toKeyword(argument(options, at));
     const provided = argument(options, at + 1);
-    if (word === 'RANK') rank = parseIntegerArgument(provided);
+    if (word === 'RANK') rank = Number(parseSignedCount(provided));
     else if (word === 'COUNT') count = integerWithin(provided, 0, "ERR COUNT can't be negative");
     else if (word === 'MAXLEN') compared = integerWithin(provided, 0, "ERR MAXLEN can't be negative");
     else throw syntaxError();

@@ -3,7 +3,7 @@ import type { RedisSession, SessionCommands } from '../frontend.js';
 import { peerCommand } from '../peers.js';
 import { RedisError, type Reply, Status, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { describeOwnClients, killOwnClients } from './clients.js';
+import { describeOwnClients, killOwnClients, unblockOwnClient } from './clients.js';
 import { none } from './command.js';
 
 /**
@@ -42,6 +42,8 @@ function handlePeerRequest(
   switch (`${verb} ${object}`) {
     case 'CLIENTS list':
       return toStatus(describeOwnClients(frontend, args));
+    case 'CLIENTS unblock':
+      return toStatus(unblockOwnClient(frontend, args));
     case 'CLIENTS kill':
       return toStatus(killOwnClients(frontend, args, session));
     case 'SETTINGS load':

@@ -170,9 +170,14 @@ const popping: PopSpec = {
 
 const incr: ReadonlySet<string> = new Set(['INCR']);
 
+/** `key [option ...] score member [score member ...]` */
+function addingCommand(arity: number, run: RedisCommand['run']): RedisCommand {
+  return { ...onKey('both', arity, run), adds: (args) => ({ key: argument(args, 0), count: (args.length - 1) >> 1 }) };
+}
+
 export const sortedSetCommands: Commands = {
-  ZADD: onKey('both', -4, (keys, [key = none, ...rest]) => addElements(keys, key, parseAddOptions(rest))),
-  ZINCRBY: onKey('both', 4, (keys, [key = none, by = none, name = none]) =>
+  ZADD: addingCommand(-4, (keys, [key = none, ...rest]) => addElements(keys, key, parseAddOptions(rest))),
+  ZINCRBY: addingCommand(4, (keys, [key = none, by = none, name = none]) =>
     addElements(keys, key, { words: incr, elements: [{ name, score: parseScore(by) }] }),
   ),
   ZREM: onKey('both', -3, removeNamed),

@@ -3,10 +3,10 @@ import type { Keys } from '../data/keys.js';
 import { noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Waiting, toKeyword } from './command.js';
-import { parseFloatArgument, integerWithin } from './numbers.js';
+import { parseFloatArgument, parseHexadecimal, integerWithin } from './numbers.js';
 
 /** Describes a command that takes elements from the first non-empty one of several collections. */
-export interface BlockingCommandSpec extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'> {
+export interface BlockingCommandSpec extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack' | 'adds'> {
   /**
    * The reply if all sources are empty and the command does not block. A timeout always gives a null array.
    */
@@ -20,7 +20,7 @@ export interface BlockingCommandSpec extends Pick<Waiting, 'type' | 'sources' | 
 
 /** Defines such a command. As in Redis, it never blocks inside a transaction or script. */
 export function blockingCommand(how: BlockingCommandSpec): RedisCommand {
-  const { arity, sources, take, nothing = noArray, timeoutAt } = how;
+  const { arity, sources, take, nothing = noArray, timeoutAt, adds } = how;
   const run: RedisCommand['run'] = async (keys, args) => {
     if (timeoutAt !== undefined) parseTimeoutMs(argument(args, timeoutAt(args)));
     for (const source of sources(args)) {
@@ -29,18 +29,22 @@ export function blockingCommand(how: BlockingCommandSpec): RedisCommand {
     }
     return nothing;
   };
-  const command = { arity, keys: how.keys ?? sources, access: 'both', run } as const;
+  const command = { arity, keys: how.keys ?? sources, access: 'both', run, adds } as const;
   if (timeoutAt === undefined) return command;
   const timeoutMs = (args: Request): number => parseTimeoutMs(argument(args, timeoutAt(args)));
   return {
     ...command,
-    waiting: { type: how.type, sources, take, giveBack: how.giveBack, nothing: noArray, timeoutMs },
+    waiting: { type: how.type, sources, take, giveBack: how.giveBack, nothing: noArray, timeoutMs, adds },
   };
 }
 
 /** Parses a timeout in fractional seconds and returns milliseconds. 0 means forever. */
 function parseTimeoutMs(text: Buffer): number {
-  const seconds = parseFloatArgument(text, 'ERR timeout is not a float or out of range', true);
+  const hexadecimal = parseHexadecimal(text);
+  const seconds =
+    hexadecimal === null
+      ? parseFloatArgument(text, 'ERR timeout is not a float or out of range', true)
+      : Number(`${hexadecimal.units}e-${hexadecimal.places}`);
   if (seconds < 0) throw new RedisError('ERR timeout is negative');
   if (seconds * 1000 > Number.MAX_SAFE_INTEGER) throw new RedisError('ERR timeout is out of range');
   return Math.ceil(seconds * 1000);

@@ -71,7 +71,7 @@ async function execute(session: RedisSession): Promise<Reply> {
   const keys = transaction.commands.flatMap(({ command, args }) => extractKeys(command, args));
   const all = [...watched.map(({ key }) => key), ...keys];
   if (transaction.commands.length === 0 && all.length === 0) return [];
-  return session.onKeys(all, async (keyAccess) => {
+  const executed = session.onKeys(all, async (keyAccess) => {
     await keyAccess.prepare(watched.filter(({ database }) => database === keyAccess.database).map(({ key }) => key));
     for (const { database, key, revision } of watched) {
       if ((await keyAccess.inDatabase(database).revision(key)) !== revision) return noArray;
@@ -80,6 +80,10 @@ async function execute(session: RedisSession): Promise<Reply> {
     keyAccess.tx.afterCommit(() => (session.database = keyAccess.database));
     return replies;
   });
+  for (const { command, args } of transaction.commands) {
+    if (command.adds !== undefined) session.frontend.waiters.serve(command.adds(args), session.database);
+  }
+  return executed;
 }
 
 async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisSession): Promise<Reply> {
