@@ -20,12 +20,18 @@ const defaultUnits = [
   ...['expire', 'keyspace', 'scan', 'sort', 'multi', 'scripting', 'pubsub', 'protocol'],
 ];
 
-/** Tests that need replicas, the internals of a Redis process, or a server that they start themselves. */
-const tags = '-needs:repl -needs:debug -external:skip';
+/** Tests that need replicas, the internals of a Redis process, `maxmemory`, or a server of their own. */
+const tags = '-needs:repl -needs:debug -needs:config-maxmemory -external:skip';
 
 /**
- * The store has its own settings and does not support functions. So that the suite continues, CONFIG SET is
- * replaced by another command with the same reply.
+ * Tests that wait for a script to make the server reply BUSY, which a store never does. They would leave
+ * their connection in a transaction, or stall the unit.
+ */
+const busyServerTests = '/script timeout$|^Timedout|timedout script';
+
+/**
+ * The store has its own settings. So that the suite continues, CONFIG SET is replaced by another command with
+ * the same reply, except for keyspace notifications. Scripts are tested only with EVAL.
  */
 function adapt(folder: string): void {
   const change = (file: string, from: string, to: string): void => {
@@ -35,28 +41,44 @@ function adapt(folder: string): void {
     writeFileSync(path, text.replace(from, to));
   };
   const dispatch = 'proc ::valkey::__dispatch__raw__ {id method argv} {';
-  const isSetting = '[string equal -nocase $method config] && [string equal -nocase [lindex $argv 0] set]';
+  const isSetting =
+    '[string equal -nocase $method config] && [string equal -nocase [lindex $argv 0] set] && ' +
+    '[lindex $argv 1] ne {notify-keyspace-events}';
   change('tests/support/valkey.tcl', dispatch, `${dispatch}\n    if {${isSetting}} { set method select; set argv 0 }`);
   change('tests/unit/scripting.tcl', 'foreach is_eval {0 1}', 'foreach is_eval {1}');
+  // The test before this one fails while it reads raw replies, which would fail all later tests too.
+  const next = 'test {Script check unpack with massive arguments}';
+  change('tests/unit/scripting.tcl', next, `r readraw 0\n    ${next}`);
 }
 
 async function runUnit(folder: string, port: number, unit: string, options: readonly string[]): Promise<void> {
   const address = ['--host', '127.0.0.1', '--port', String(port), '--baseport', String(port + 1)];
-  const flags = ['--singledb', '--ignore-encoding', '--ignore-digest', '--durable', '--tags', tags];
+  const flags = [
+    '--singledb',
+    '--ignore-encoding',
+    '--ignore-digest',
+    '--durable',
+    '--tags',
+    tags,
+    '--skiptest',
+    busyServerTests,
+  ];
   const all = ['tests/test_helper.tcl', ...address, ...flags, ...options, '--single', `unit/${unit}`];
   const suite = spawn('tclsh', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(suite, 'exit');
-  let passed = 0;
-  const failed = new Set<string>();
+  let [passed, skipped] = [0, 0];
+  const failed: string[] = [];
   for await (const line of createInterface({ input: suite.stdout })) {
     if (options.includes('--verbose')) console.log(line);
     // Remove the colour codes.
     const [, outcome, name = ''] = /^\[(\w+)\]: (.*)/.exec(line.replaceAll(/\x1b\[[\d;]*m/g, '')) ?? [];
     if (outcome === 'ok') passed++;
-    else if (outcome === 'err' || outcome === 'exception') failed.add(name.replace(/ in tests\/unit.*/, ''));
+    else if (outcome === 'err' || outcome === 'exception') failed.push(name.replace(/ in tests\/unit.*/, ''));
+    else if (outcome === 'TIMEOUT') failed.push('(the unit timed out, and its other tests did not run)');
+    else if (outcome === 'skip' || outcome === 'ignore') skipped++;
   }
   await ended;
-  console.log(`${unit}: ${passed} passed, ${failed.size} failed`);
+  console.log(`${unit}: ${passed} passed, ${failed.length} failed, ${skipped} skipped`);
   for (const name of failed) console.log(`  ${name}`);
 }
 
