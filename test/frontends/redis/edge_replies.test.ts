@@ -132,3 +132,8 @@ t.test('ZSCAN can leave out the scores', async (t) => {
   t.equal(await call('ZSCAN scanned 0 NOSCORES'), '*2 $1 0 *1 $1 a');
   t.equal(await call('ZSCAN scanned 0 NOVALUES'), '-ERR syntax error');
 });
+
+t.test('a script can pass a command as many values as unpack() returns', async (t) => {
+  const source = "return redis.call('EXISTS', 'none', unpack(ARGV))";
+  t.equal(await client.call('EVAL', source, '0', ...new Array<string>(7_999).fill('none')), ':0');
+});

@@ -286,6 +286,8 @@ export class LuaMachine {
     let results: readonly LuaValue[];
     try {
       const args = Array.from({ length: lua._lua_gettop(L) }, (_, at) => this.#read(L, at + 1, 0));
+      // The arguments can fill the whole stack, which would leave no room for the results.
+      lua._lua_settop(L, 0);
       results = run?.(args) ?? [];
       if (lua._lua_checkstack(L, results.length) === 0) throw new LuaError('stack overflow (too many results)');
     } catch (error) {
