@@ -16,7 +16,7 @@ t.test('commands on the row of one key need no transaction, and keep their order
   const { queues } = await queuesFor(t, (client) => {
     const spy = (name: keyof KeyspaceClient): unknown => {
       if (name === 'transaction' || name === 'getEntry') calls.push(name);
-      const member = client[name];
+      const member: unknown = Reflect.get(client, name);
       return typeof member === 'function' ? member.bind(client) : member;
     };
     return new Proxy(client, { get: (_client, name) => spy(name as keyof KeyspaceClient) });
