@@ -70,7 +70,7 @@ export const run = workload('compare', specs, async (options, report) => {
       ];
       const rows = summarizeCases(report, taking.map(caseName));
       tables.push(formatTable(rows.map((row, i) => [...row, ...(ratios[i] ?? [])])));
-      const [goClient, etcd] = ['Skerry Go', 'etcd'].map((name) => taking.find((one) => one.name === name));
+      const [goClient, etcd] = ['Skerry Go', 'etcd'].map((name) => taking.find((one) => one.name.startsWith(name)));
       if (callers === goalCallers && goClient !== undefined) {
         const to = etcd === undefined ? { needs: '--peers etcd' } : caseName(etcd);
         goals.push({ of: caseName(goClient), to, atLeast: goClientGoals[operation] });
