@@ -80,7 +80,7 @@ const specs = {
   keys: { kind: 'integer', about: 'values of 1 KiB in the store', default: 200_000, min: 10_000, max: 100_000_000 },
   rounds: { kind: 'integer', about: 'rounds of each mix', default: 3, min: 1, max: 100 },
   seconds: { kind: 'number', about: 'seconds of each round', default: 1.5, min: 0.1, max: 600 },
-  warmup: { kind: 'number', about: 'seconds before the rounds of each mix', default: 5, min: 0, max: 600 },
+  warmup: { kind: 'number', about: 'seconds before the rounds of each mix', default: 10, min: 0, max: 600 },
 } as const;
 
 /**
@@ -174,5 +174,5 @@ function noteRatios(report: Report, loads: readonly Load[]): void {
       const ratio = report.ratio(`${name}, skerry`, `${name}, baseline`, 'calls/s');
       return [name, showSpread(ratio, 1), String(goal)];
     });
-  report.note(formatTable([['workload', 'ratio to the baseline', 'goal against 317fdd80'], ...rows]));
+  report.note(formatTable([['workload', 'ratio to the baseline', 'goal against 0.2.0'], ...rows]));
 }

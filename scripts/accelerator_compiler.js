@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 export const root = fileURLToPath(new URL('..', import.meta.url));
 export const source = join(root, 'src/storage/accelerator/addon.cc');
+export const headers = [join(root, 'src/storage/accelerator/get_threads.h')];
 const bindingName = '@nxtedition/rocksdb';
 
 const readJson = (path) => JSON.parse(readFileSync(path, 'utf8'));

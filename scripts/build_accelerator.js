@@ -5,7 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { findToolchain, root, source } from './accelerator_compiler.js';
+import { findToolchain, headers, root, source } from './accelerator_compiler.js';
 
 const directory = process.argv[2] ?? join(root, 'dist/native');
 const addon = join(directory, 'accelerator.node');
@@ -15,7 +15,9 @@ const stampFile = join(directory, 'accelerator.json');
 /** Returns why the addon was not built, or null. */
 function build() {
   mkdirSync(directory, { recursive: true });
-  const sourceHash = createHash('sha256').update(readFileSync(source)).digest('hex');
+  const sourceHash = createHash('sha256')
+    .update(Buffer.concat([source, ...headers].map((path) => readFileSync(path))))
+    .digest('hex');
   const previous = existsSync(stampFile) ? readFileSync(stampFile, 'utf8') : '';
   // An addon from another source must not be loaded, even if no new one can be built.
   if (!previous.includes(sourceHash)) rmSync(stampFile, { force: true });
@@ -28,7 +30,7 @@ function build() {
   const output = `${addon}.${process.pid}`;
   // The addon refers to the binding by its soname, so it loads wherever the binding has been loaded. With
   // `-z now`, a missing symbol fails the load and not a later call.
-  const linking = ['-shared', '-fPIC', '-fvisibility=hidden', '-Wl,-z,now', '-s'];
+  const linking = ['-shared', '-pthread', '-fPIC', '-fvisibility=hidden', '-Wl,-z,now', '-s'];
   const result = spawnSync(compiler, [...flags, '-O2', ...linking, '-o', output, source, binary], { encoding: 'utf8' });
   if (result.error?.code === 'ENOENT') return `there is no C++ compiler (${compiler})`;
   if (result.error !== undefined) throw result.error;

@@ -73,6 +73,8 @@ export const readerYoungHeapMb = 4;
 /** The view reads that may occupy libuv's pool. The Raft log needs the rest of its four threads. */
 export const pooledViewReadsMax = 2;
 
+/** The maximum number of the accelerator's threads for gets, and therefore of their concurrent disk reads. */
+export const acceleratedGetThreadsMax = 64;
 /** The unit in which the accelerator reads table files, for views and pages of readAheadRowsMin rows. */
 export const acceleratedReadAheadBytes = 256 * 1024;
 export const readAheadRowsMin = 256;

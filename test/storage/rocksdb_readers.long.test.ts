@@ -1,17 +1,18 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { deleteRangePointsMax } from '../../src/storage/limits.js';
+import { skip } from './accelerator/availability.js';
 import { all, bytes, type Fixture, get } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
 import { openRocksdbFixture } from './rocksdb_fixture.js';
 
 /** Opens an engine that reads as it does on a slow disk. */
-const openFixture = (): Promise<Fixture> => openRocksdbFixture(false, true);
+const openFixture = (accelerator: boolean): Promise<Fixture> => openRocksdbFixture(accelerator, true);
 
-testEngineContract(openFixture);
+testEngineContract(() => openFixture(false));
 
-t.test('reads that race with batches and large range deletes see whole batches', async (t) => {
-  const fixture = await openFixture();
+async function raceWithWrites(t: Test, accelerator: boolean): Promise<void> {
+  const fixture = await openFixture(accelerator);
   t.teardown(() => fixture.dispose(false));
   const { engine } = fixture;
   const prng = new Prng(1);
@@ -39,4 +40,7 @@ t.test('reads that race with batches and large range deletes see whole batches',
   }
   await Promise.all(checks);
   t.strictSame(problems, []);
-});
+}
+
+t.test('reads that race with batches and large range deletes see whole batches', (t) => raceWithWrites(t, false));
+t.test("so do the reads of the accelerator's threads", { skip }, (t) => raceWithWrites(t, true));

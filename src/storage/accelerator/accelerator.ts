@@ -3,9 +3,11 @@ import type { EncodedPage, EncodedScan, PackOptions } from '../engine.js';
 import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
 
 /**
- * The accelerator is an optional native addon for the nxtedition binding. It does two things that the binding
- * cannot:
+ * The accelerator is an optional native addon for the nxtedition binding. It does three things that the
+ * binding cannot:
  *
+ * - It reads single keys from a snapshot in native threads (get_threads.h). The binding has no snapshots, and
+ *   its concurrent reads need worker threads, which take seconds to start and cost more CPU for each key.
  * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
  *   buffers for each row.
  * - It writes table files and ingests them (ingesting_loader.ts). The rows of a snapshot then bypass the WAL,
@@ -17,6 +19,13 @@ import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
  * An instance belongs to one thread. Any thread that has the database can create its own.
  */
 export interface Accelerator {
+  /** The threads that getMany() has started. They last until the database closes. */
+  readonly getThreads: number;
+  /**
+   * Reads the keys concurrently, as they are at the time of the call. Resolves to null if the values exceed
+   * `bytesMax`. Returns undefined if no thread can start.
+   */
+  getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined;
   /**
    * Reads a page of the live data synchronously. Returns null if the page would cross a run of tombstones,
    * which only RangeReader can skip without blocking the thread.

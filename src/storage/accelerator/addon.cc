@@ -22,6 +22,8 @@
 #include <string>
 #include <vector>
 
+#include "get_threads.h"
+
 static_assert(ROCKSDB_MAJOR == 9 && ROCKSDB_MINOR == 7 && ROCKSDB_PATCH == 4, "review this file for a new binding");
 
 namespace {
@@ -103,6 +105,10 @@ struct Attachment {
   std::map<size_t, std::unique_ptr<Resource>> resources;
   size_t lastId = 0;
   size_t jobs = 0;
+  std::unique_ptr<GetThreads> getThreads;
+  /** Wakes this thread when gets have finished. It keeps the event loop alive only while some are pending. */
+  napi_threadsafe_function wake = nullptr;
+  std::map<const Get*, napi_deferred> pendingGets;
 
   size_t add(std::unique_ptr<Resource> resource) {
     resources[++lastId] = std::move(resource);
@@ -121,6 +127,9 @@ struct Attachment {
 /** Node.js runs this when a thread ends: after its jobs, and before the binding closes the database. */
 void release(void* pointer) {
   auto* attachment = static_cast<Attachment*>(pointer);
+  if (attachment->db == nullptr) return;
+  attachment->getThreads.reset();
+  napi_release_threadsafe_function(attachment->wake, napi_tsfn_abort);
   attachment->resources.clear();
   attachment->db = nullptr;
 }
@@ -145,6 +154,18 @@ struct Call {
   }
 
   Slice bytes(int at) const { return bytes(arguments[at]); }
+
+  std::vector<Slice> buffers(int at) const {
+    uint32_t length = 0;
+    check(napi_get_array_length(env, arguments[at], &length));
+    std::vector<Slice> slices;
+    for (uint32_t i = 0; i < length; i++) {
+      napi_value element;
+      check(napi_get_element(env, arguments[at], i, &element));
+      slices.push_back(bytes(element));
+    }
+    return slices;
+  }
 
   size_t count(int at) const {
     int64_t number = 0;
@@ -257,6 +278,50 @@ napi_value startJob(const Call& call, Resource* resource, std::function<void(Out
   return promise;
 }
 
+// Gets: the values have the layout of packBuffers() in src/storage/rocksdb/rocksdb_protocol.ts
+
+napi_value startGet(const Call& call) {
+  napi_env env = call.env;
+  Attachment& attachment = call.attachment();
+  std::vector<string> keys;
+  for (Slice key : call.buffers(1)) keys.push_back(key.ToString());
+  require(!keys.empty(), "at least one key");
+  const Get* get = attachment.getThreads->start(std::move(keys), call.count(2));
+  if (get == nullptr) return nullptr;
+  if (attachment.pendingGets.empty()) check(napi_ref_threadsafe_function(env, attachment.wake));
+  napi_value promise;
+  check(napi_create_promise(env, &attachment.pendingGets[get], &promise));
+  return promise;
+}
+
+Output packValues(const Get& get, size_t threads) {
+  check(get.status);
+  Output output{{}, {get.isTooLarge(), threads}};
+  if (get.isTooLarge()) return output;
+  output.bytes.reserve(get.bytes + sizeof(uint32_t) * get.values.size());
+  for (const auto& value : get.values) {
+    const uint32_t length = value ? value->size() : UINT32_MAX;
+    output.bytes.append(reinterpret_cast<const char*>(&length), sizeof length);
+    if (value) output.bytes += *value;
+  }
+  return output;
+}
+
+/** Node.js passes no `env` after release(), when the attachment may be gone. */
+void completeGets(napi_env env, napi_value, void* pointer, void*) {
+  if (env == nullptr) return;
+  auto& attachment = *static_cast<Attachment*>(pointer);
+  for (const auto& get : attachment.getThreads->takeFinished()) {
+    napi_deferred deferred = attachment.pendingGets.extract(get.get()).mapped();
+    try {
+      napi_resolve_deferred(env, deferred, packValues(*get, attachment.getThreads->size()).toValue(env));
+    } catch (const std::exception&) {
+      napi_reject_deferred(env, deferred, toError(env, std::current_exception()));
+    }
+  }
+  if (attachment.pendingGets.empty()) napi_unref_threadsafe_function(env, attachment.wake);
+}
+
 // Attaching
 
 /** The first members of `struct Database` in the binding's binding.cc. */
@@ -271,9 +336,20 @@ napi_value attach(const Call& call) {
   const auto* database = static_cast<BindingDatabase*>(pointer);
   require(database->db != nullptr && database->db->GetName() == database->location, "an open database");
   auto attachment = std::make_unique<Attachment>();
+  const size_t getThreadsMax = call.count(1);
+  // Cleanup hooks run in reverse order, so release() ends the threads before Node.js destroys `wake`.
+  napi_value name;
+  check(napi_create_string_utf8(call.env, "skerry.gets", NAPI_AUTO_LENGTH, &name));
+  check(napi_create_threadsafe_function(call.env, nullptr, nullptr, name, 0, 1, nullptr, nullptr, attachment.get(),
+                                        completeGets, &attachment->wake));
+  check(napi_unref_threadsafe_function(call.env, attachment->wake));
   attachment->db = database->db;
+  attachment->getThreads = std::make_unique<GetThreads>(*database->db, getThreadsMax, [wake = attachment->wake] {
+    napi_call_threadsafe_function(wake, nullptr, napi_tsfn_nonblocking);
+  });
   auto finalize = [](napi_env env, void* finalized, void*) {
     napi_remove_env_cleanup_hook(env, release, finalized);
+    release(finalized);
     delete static_cast<Attachment*>(finalized);
   };
   napi_value object;
@@ -288,7 +364,7 @@ napi_value attach(const Call& call) {
 
 napi_value detach(const Call& call) {
   Attachment& attachment = call.attachment();
-  require(attachment.jobs == 0, "that no job is running");
+  require(attachment.jobs == 0 && attachment.pendingGets.empty(), "that no job is running");
   release(&attachment);
   return nullptr;
 }
@@ -480,14 +556,7 @@ void appendRun(rocksdb::SstFileWriter& writer, Slice prefix, Slice rest) {
 napi_value appendRows(const Call& call) {
   Table& table = call.attachment().idle<Table>(call.count(1));
   const Slice prefix = call.bytes(2);
-  uint32_t count = 0;
-  check(napi_get_array_length(call.env, call.arguments[3], &count));
-  std::vector<Slice> runs;
-  for (uint32_t i = 0; i < count; i++) {
-    napi_value run;
-    check(napi_get_element(call.env, call.arguments[3], i, &run));
-    runs.push_back(call.bytes(run));
-  }
+  const std::vector<Slice> runs = call.buffers(3);
   return startJob(call, &table, [=, &table](Output&) {
     for (Slice run : runs) appendRun(table.writer, prefix, run);
   });
@@ -520,6 +589,7 @@ NAPI_MODULE_INIT() {
       {"attach", exported<attach>},
       {"detach", exported<detach>},
       {"close", exported<closeResource>},
+      {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
       {"openView", exported<openView>},
       {"packPage", exported<packPage>},

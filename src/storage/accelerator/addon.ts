@@ -6,14 +6,24 @@ import { errorMessage } from '../../base/thrown.js';
 import type { NativeDatabase } from '../rocksdb/nxtedition_module.js';
 
 /**
- * The functions of addon.cc. Those that return a promise run in libuv's thread pool, and their arguments must
- * not change meanwhile. A view or table runs one call at a time. Invalid arguments throw.
+ * The functions of addon.cc. Those that return a promise, except startGet(), run in libuv's thread pool, and
+ * their arguments must not change meanwhile. A view or table runs one call at a time. Invalid arguments
+ * throw.
  */
 export interface Addon {
-  attach(db: NativeDatabase): Attachment;
+  attach(db: NativeDatabase, getThreadsMax: number): Attachment;
   /** Closes all views and tables. It must precede the closing of the database. */
   detach(db: Attachment): void;
   close(db: Attachment, viewOrTable: number): void;
+  /**
+   * Reads the keys as they are now, in the addon's own threads. Returns undefined if no thread can start. The
+   * values have the layout of packBuffers() in rocksdb_protocol.ts.
+   */
+  startGet(
+    db: Attachment,
+    keys: readonly Buffer[],
+    bytesMax: number,
+  ): Promise<[values: Buffer, isTooLarge: number, threads: number]> | undefined;
   /** Returns undefined if one step would skip more than `skippedMax` tombstones. */
   encodePage(
     db: Attachment,

@@ -3,6 +3,7 @@ import type { EmptySpans } from '../empty_spans.js';
 import type { EncodedScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import {
+  acceleratedGetThreadsMax,
   acceleratedReadAheadBytes,
   pooledViewReadsMax,
   readAheadRowsMin,
@@ -11,18 +12,27 @@ import {
 } from '../limits.js';
 import { rethrow, translateErrors } from '../rocksdb/nxtedition_errors.js';
 import type { NativeDatabase } from '../rocksdb/nxtedition_module.js';
+import { unpackBuffers } from '../rocksdb/rocksdb_protocol.js';
 import type { AcceleratedPage, Accelerator, PackingView, TableFile } from './accelerator.js';
 import type { Addon, Attachment } from './addon.js';
 
 /** Implements Accelerator with addon.cc. */
 export class NativeAccelerator implements Accelerator {
+  getThreads = 0;
   readonly #addon: Addon;
   readonly #db: Attachment;
   readonly #inPool = pLimit(pooledViewReadsMax);
 
   constructor(addon: Addon, db: NativeDatabase) {
     this.#addon = addon;
-    this.#db = addon.attach(db);
+    this.#db = addon.attach(db, acceleratedGetThreadsMax);
+  }
+
+  getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined {
+    return this.#addon.startGet(this.#db, keys, bytesMax)?.then(([values, isTooLarge, threads]) => {
+      this.getThreads = threads;
+      return isTooLarge === 1 ? null : unpackBuffers(values.buffer);
+    }, rethrow);
   }
 
   encodePage(options: EncodedScan, emptySpans: Pick<EmptySpans, 'firstGap'>): AcceleratedPage | null {

@@ -1,6 +1,7 @@
 import { AssertionError, must } from '../../base/assert.js';
 import { toError } from '../../base/thrown.js';
 import { inRange, keyAfter } from '../../model/encoded_key.js';
+import type { Accelerator } from '../accelerator/accelerator.js';
 import { EngineError } from '../engine.js';
 import { getProbeShare, inlineGetKeysMax, readerJobKeysMax, readerThreadsMax, readBytesPerMs } from '../limits.js';
 import { deleteRangeOp } from '../op_batch.js';
@@ -12,6 +13,7 @@ import type { Database } from './rocksdb_binding.js';
 import { unpackBuffers } from './rocksdb_protocol.js';
 
 type Value = Buffer | null | undefined;
+type PointDatabase = Pick<Database, 'getMany' | 'hidesRows' | 'accelerator'>;
 
 export interface GetRequest {
   readonly keys: readonly Buffer[];
@@ -40,25 +42,25 @@ interface Lookup {
 
 /**
  * Serves getMany calls: on the storage thread while reads are fast, because that is cheapest, and otherwise
- * spread over the reader threads.
+ * spread over the accelerator's threads or, without it, the reader threads.
  *
- * Either way a request returns the values as of its position among the writes. A reader has no snapshot of
- * that moment, so before a write changes a key that is still being read, the storage thread reads the old
- * value itself, and the reader's result is ignored. For example:
+ * A request always returns the values as of its position among the writes. The accelerator reads a snapshot
+ * of that moment. A reader has none, so before a write changes a key that is still being read, the storage
+ * thread reads the old value itself, and the reader's result is ignored. For example:
  *
  *     get [a, b]   a and b go to two readers
  *     put b        b is read here first, and then written
  *     results      a is used, because nothing has changed it; b may be new, and is dropped
  */
 export class PointReads {
-  readonly #db: Pick<Database, 'getMany' | 'hidesRows'>;
+  readonly #db: PointDatabase;
   readonly #pool: Pick<ReaderPool, 'prepare' | 'add'>;
   readonly #latency: ReadLatency;
   /** The lookups that wait for a reader thread. */
   readonly #waiting = new Map<KeyName, Lookup[]>();
   #nextProbeMs = 0;
 
-  constructor(db: Pick<Database, 'getMany' | 'hidesRows'>, pool: Pick<ReaderPool, 'prepare' | 'add'>, slowMs: number) {
+  constructor(db: PointDatabase, pool: Pick<ReaderPool, 'prepare' | 'add'>, slowMs: number) {
     this.#db = db;
     this.#pool = pool;
     this.#latency = new ReadLatency(slowMs);
@@ -71,6 +73,7 @@ export class PointReads {
 
   /** Serves requests between which there was no write. */
   read(requests: readonly GetRequest[]): void {
+    const { accelerator } = this.#db;
     const lookups: Lookup[] = [];
     for (const request of requests) {
       const { keys } = request;
@@ -79,9 +82,10 @@ export class PointReads {
       keys.forEach((key, at) => lookups.push({ get, at, key, name: null, isRead: false }));
     }
     for (let from = 0; from < lookups.length;) {
-      const isSlow = this.#latency.isSlow && this.#pool.prepare();
+      const isSlow = this.#latency.isSlow && (accelerator !== undefined || this.#pool.prepare());
       if (isSlow && performance.now() < this.#nextProbeMs) {
-        this.#handOver(lookups.slice(from));
+        if (accelerator === undefined) this.#handOver(lookups.slice(from));
+        else this.#readAccelerated(accelerator, lookups.slice(from));
         return;
       }
       // Only reads on this thread show when the disk is fast again, so one key is read here now and then.
@@ -134,6 +138,22 @@ export class PointReads {
     for (const get of gets) {
       if (gets.size > 1) this.#readInline(lookups.filter((lookup) => lookup.get === get));
       else this.#fail(get, error ?? tooLarge(get));
+    }
+  }
+
+  #readAccelerated(accelerator: Accelerator, lookups: readonly Lookup[]): void {
+    const byGet = new Map<PendingGet, Lookup[]>();
+    for (const lookup of lookups) if (isWanted(lookup)) append(byGet, lookup.get, lookup);
+    for (const [get, own] of byGet) {
+      const reading = accelerator.getMany(own.map(getKey), get.request.bytesMax - get.bytes);
+      if (reading === undefined) this.#readInline(own);
+      reading?.then(
+        (values) => {
+          if (values === null) this.#fail(get, tooLarge(get));
+          else own.forEach((lookup, i) => this.#fill(lookup, values[i]));
+        },
+        (error: unknown) => this.#fail(get, toError(error)),
+      );
     }
   }
 

@@ -505,10 +505,8 @@ class Storage {
     this.#replies = [];
     this.#isSendPlanned = false;
     if (replies.length === 0 && !isHandled) return;
-    port.postMessage(
-      { replies, isHandled, readerThreads: this.#readers.size } satisfies Replies,
-      transferList(replies),
-    );
+    const readerThreads = this.#readers.size + (this.#db.accelerator?.getThreads ?? 0);
+    port.postMessage({ replies, isHandled, readerThreads } satisfies Replies, transferList(replies));
   }
 }
 

@@ -1,0 +1,7 @@
+import t from 'tap';
+import { testEngineContract } from '../engine_contract.js';
+import { openRocksdbFixture } from '../rocksdb_fixture.js';
+import { skip } from './availability.js';
+
+if (skip === false) testEngineContract(() => openRocksdbFixture(true, true));
+else t.plan(0, skip);
