@@ -30,6 +30,7 @@ export const markNames = [
   'split-inherits-locks',
   'stale-replica-destroyed',
   // Sessions
+  'values-read-ahead',
   'write-deduplicated',
   'write-outside-shard',
   // Bounded staleness

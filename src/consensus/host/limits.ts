@@ -88,6 +88,10 @@ export const valueHeaderBytes = 64;
  * Keys per engine read in an apply pass. More keys take several reads. The engine's limit is 4 times this.
  */
 export const prefetchKeysMax = 4_096;
+/**
+ * The ticks for which an uncached value turns reading ahead on, and a value that stays uncached turns it off.
+ */
+export const readAheadTicks = 10;
 /** The backoff before retrying a read that the engine rejected as busy. */
 export const prefetchRetryMs = 5;
 /** Ranges of one group's log being loaded from disk for slow followers. Further loads wait. */

@@ -26,7 +26,7 @@ async function startCluster(options: MultiRaftOptionsInput = {}) {
     heldReads.splice(at, 1)[0]?.();
     await cluster.clock.advance(20);
   };
-  return { cluster, applied, propose, release, group: (groupId: number) => cluster.group(1, groupId) };
+  return { cluster, heldReads, applied, propose, release, group: (groupId: number) => cluster.group(1, groupId) };
 }
 
 t.test('an uncached read suspends only its own group, whose entries stay in order', async (t) => {
@@ -53,6 +53,9 @@ t.test('above the limit of suspended passes, all groups wait for the next uncach
   await propose('put 3', cluster.set(group(3), 'a', 'first'));
   await release(0);
   t.strictSame(applied, []);
+  // This read only fills the cache for group 2, whose pass has already begun to read.
+  await release(0);
+  t.strictSame(applied, []);
   await release(0);
   t.strictSame(applied, ['cold 2', 'cold 1', 'put 3']);
   await cluster.close();
@@ -71,5 +74,41 @@ t.test('values above the share of a suspended pass are read while all groups wai
   await release(0);
   t.strictSame(applied, ['cold 1', 'later 1', 'put 2']);
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'small');
+  await cluster.close();
+});
+
+t.test('after an uncached read, proposals are read ahead, also behind a suspended pass', async (t) => {
+  const { cluster, heldReads, applied, propose, release, group } = await startCluster();
+  await propose('cold a', cluster.cas(group(1), 'a', null, 'first'));
+  await propose('cold b', cluster.cas(group(1), 'b', null, 'first'));
+  await propose('cold c', cluster.cas(group(1), 'c', null, 'first'));
+  t.equal(heldReads.length, 3, 'the reads of one group overlap');
+  for (const at of [2, 1, 0]) await release(at);
+  t.strictSame([applied, heldReads.length], [['cold a', 'cold b', 'cold c'], 0]);
+  await cluster.close();
+});
+
+t.test('a value that was read ahead does not hide an earlier write', async (t) => {
+  const { cluster, propose, release, group } = await startCluster();
+  await propose('cold a', cluster.cas(group(1), 'a', null, 'first'));
+  await propose('put b', cluster.set(group(1), 'b', 'first'));
+  await propose('cold b', cluster.cas(group(1), 'b', 'first', 'second'));
+  for (const at of [0, 0]) await release(at);
+  t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'b')), 'second');
+  await cluster.close();
+});
+
+t.test('values that the cache does not keep are not read ahead again', async (t) => {
+  const { cluster, heldReads, applied, propose, release, group } = await startCluster();
+  const large = 'x'.repeat(20_000);
+  await propose('put', cluster.set(group(1), 'large', large));
+  const countReads = async (key: string): Promise<number> => {
+    await propose(key, cluster.cas(group(1), key, 'other', 'new'));
+    let count = 0;
+    for (; heldReads.length > 0; count++) await release(0);
+    return count;
+  };
+  t.strictSame([await countReads('a'), await countReads('large'), await countReads('large')], [1, 2, 1]);
+  t.equal(applied.length, 4);
   await cluster.close();
 });

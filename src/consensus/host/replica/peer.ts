@@ -393,6 +393,8 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (this.stopped) return;
     const offered = this.storage.offerStaged();
     this.#checkLeadershipChange();
+    const queued = this.#proposals?.queued;
+    if (queued !== undefined && queued.length > 0) this.#parts.apply.expect(this, queued);
     this.#proposals?.flush();
     this.#reads?.startRound();
     this.hibernation.hibernateIfRequested();

@@ -109,6 +109,11 @@ export class Proposals<Result> {
     this.#host.runtime.nextTurn(() => done({ status: 'dropped', reason, leaderId }));
   }
 
+  /** The commands that the next flush() proposes. */
+  get queued(): readonly Command[] {
+    return this.#commands;
+  }
+
   /** Passes the queued proposals to the core. Called once per turn for each dirty group. */
   flush(): void {
     if (this.#commands.length > 0) {

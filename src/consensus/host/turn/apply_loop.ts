@@ -13,6 +13,7 @@ import {
 import { ApplyBatches } from './apply_batches.js';
 import { ApplyPass, overlayKey, type Overlay } from './apply_pass.js';
 import { readCached, readHeads, readKeys } from './prefetch.js';
+import { ReadAhead } from './read_ahead.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Readiness } from '../host.js';
 import type { Replica } from '../replica/replica.js';
@@ -72,7 +73,7 @@ const blocked = -1;
  * Groups whose client commands need uncached values leave the pass and form a suspended one, which reads
  * while other passes go on. Their later entries wait behind it. The values stay valid, because only a group's
  * own entries change its keys. A pass with other commands or with very large values makes all groups wait
- * instead.
+ * instead. A leader usually starts these reads when it proposes the commands (read_ahead.ts).
  *
  * Passes that contain only client commands share an engine batch (apply_batches.ts). A pass with any other
  * command gets its own batch.
@@ -91,11 +92,18 @@ export class ApplyLoop {
   #suspendedPasses = 0;
   readonly #resumable: Resumable[] = [];
   readonly #batches: ApplyBatches;
+  readonly #readAhead: ReadAhead;
   #stage: Stage = 'idle';
 
   constructor(host: HostContext) {
     this.#host = host;
     this.#batches = new ApplyBatches(host, () => this.#wakeIfQueued());
+    this.#readAhead = new ReadAhead(host);
+  }
+
+  /** Called with the commands that a group has proposed in this turn. */
+  expect(peer: Replica, commands: readonly Command[]): void {
+    if (this.#readAhead.isActive && areClientCommands(commands)) this.#readAhead.add(peer, commands);
   }
 
   /** Queues a group's committed entries for this turn, or for the next tick if no caller is waiting. */
@@ -148,6 +156,7 @@ export class ApplyLoop {
 
   /** Runs the resumable passes and a new one, if there is something to do and the engine is not behind. */
   run(): void {
+    this.#readAhead.start();
     this.#resumePasses();
     if (this.#queue.length === 0 || !this.#mayEvaluate()) return;
     const taken = this.#take();
@@ -197,6 +206,7 @@ export class ApplyLoop {
     const peers = new Set(this.#suspendedPasses < suspendedPasses ? cold : []);
     for (const job of taken) if (job.readsMuch || !isClientJob(job)) peers.delete(job.peer);
     if (peers.size === 0) return peers;
+    this.#readAhead.activate();
     const nowMs = this.#host.runtime.nowMs();
     for (const peer of peers) {
       this.expedite(peer);
@@ -210,7 +220,7 @@ export class ApplyLoop {
     const jobs = taken.filter(({ peer }) => peers.has(peer));
     const keysToRead = declared.filter(({ peer }) => peers.has(peer));
     const bytesMax = Math.floor(applyReadBytes / suspendedPasses);
-    this.#read(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax))
+    this.#readSuspended(keysToRead, bytesMax)
       .then((overlay) => {
         if (!isRunning(this.#host)) return;
         this.#resumable.push({ jobs, overlay });
@@ -218,6 +228,17 @@ export class ApplyLoop {
       })
       .catch((error: unknown) => this.#host.fail(error));
     return peers;
+  }
+
+  async #readSuspended(keysToRead: readonly KeysToRead[], bytesMax: number): Promise<Overlay | null> {
+    const readingAhead = this.#readAhead.waitFor(keysToRead.map(({ peer }) => peer));
+    if (readingAhead !== null) {
+      await readingAhead;
+      const overlay: Overlay = new Map();
+      if (!isRunning(this.#host) || readCached(this.#host, distinct(keysToRead), bytesMax, overlay) !== null)
+        return overlay;
+    }
+    return this.#read(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax));
   }
 
   #resumePasses(): void {
