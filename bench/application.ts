@@ -25,6 +25,7 @@ const specs = {
   length: { kind: 'text', about: 'short, or about five times as long', default: 'long', among: ['short', 'long'] },
   rounds: { kind: 'integer', about: 'rounds; 0 follows --length', default: 0, min: 0, max: 1_000 },
   seconds: { kind: 'number', about: 'seconds per case and round; 0 follows --length', default: 0, min: 0, max: 3_600 },
+  warmup: { kind: 'number', about: 'seconds of warm-up per case; 0 follows --length', default: 0, min: 0, max: 3_600 },
   keys: { kind: 'integer', about: 'preloaded keys; 0 follows --length', default: 0, min: 0, max: 100_000_000 },
 } as const;
 
@@ -58,7 +59,8 @@ export const run = workload('application', specs, async (options, report) => {
   const mixNames = parseSelection('mixes', options.mixes, Object.keys(mixes));
   const length = options.length === 'short' ? lengths.short : lengths.long;
   const seconds = options.seconds || length.seconds;
-  const schedule = { rounds: options.rounds || length.rounds, seconds, warmup: Math.min(length.warmup, 2 * seconds) };
+  const warmup = options.warmup || Math.min(length.warmup, 2 * seconds);
+  const schedule = { rounds: options.rounds || length.rounds, seconds, warmup };
   const keys = options.keys || length.keys;
   const runsAny = (...names: ScenarioName[]): boolean => names.some((name) => chosen.includes(name));
   const needsEtcd = options.peer === 'etcd' && runsAny('transfer');

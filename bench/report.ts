@@ -4,9 +4,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { format, resolveConfig } from 'prettier';
 import { packageRoot } from '../src/base/package_root.js';
+import { drawChart, type Panel } from './support/chart.js';
 import { pageLinesMax } from './support/limits.js';
 import { parseSelection, readOptions, UsageError } from './support/workload.js';
-import { fillPage, result, type Result } from './support/page.js';
+import { fillPage, findFigures, result, type Result } from './support/page.js';
+import { computeSpread } from './support/report.js';
 
 /**
  * `npm run bench -- report` regenerates docs/benchmarks.md. It runs the workloads below in sequence and
@@ -16,13 +18,15 @@ import { fillPage, result, type Result } from './support/page.js';
  * none` only fills in the template.
  */
 const workloads: Readonly<Record<string, string>> = {
-  puts: 'compare --operations put --callers 256 --rounds 5 --warmup 6',
+  puts: 'compare --operations put --callers 256 --rounds 9 --warmup 10',
   putLoads: 'compare --operations put --callers 1,1024 --rounds 3 --warmup 6',
-  gets: 'compare --operations get --callers 256 --rounds 5 --warmup 4',
+  gets: 'compare --operations get --callers 256 --rounds 7 --warmup 6',
+  python: 'python',
+  redis: 'redis-routing --commands get,mget --outstanding 256',
   application: 'application --length short',
   random: 'growth --order random --stores 1 --value 16384 --seconds 10',
   ascending: 'growth --order ascending --stores 1 --value 16384 --seconds 10',
-  slowDisk: 'slow-disk --against 317fdd80',
+  slowDisk: 'slow-disk --against 317fdd80 --rounds 5',
   active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
@@ -43,6 +47,17 @@ const specs = {
 const resultsDirectory = join(packageRoot, 'bench-results', 'report');
 const template = join(packageRoot, 'bench', 'report.md');
 const page = join(packageRoot, 'docs', 'benchmarks.md');
+const chart = join(packageRoot, 'docs', 'images', 'comparison.svg');
+
+/** The labels of the chart's bars, by the name of the system in `compare`. */
+const chartLabels = {
+  'Skerry JSON': 'Skerry, connect()',
+  'Skerry bytes': 'Skerry, byte-level',
+  'Skerry Go': 'Skerry, Go client',
+  'Skerry gRPC': 'Skerry, unary gRPC',
+  'etcd*': 'etcd, Go client',
+  dragonboat: 'dragonboat',
+};
 
 export async function run(args: string[]): Promise<void> {
   const { measure: selection } = readOptions(args, specs);
@@ -50,13 +65,27 @@ export async function run(args: string[]): Promise<void> {
   const names = selection === 'all' ? all : parseSelection('measure', selection === 'none' ? '' : selection, all);
   mkdirSync(resultsDirectory, { recursive: true });
   for (const name of names) await measure(name, workloads[name] ?? '');
-  const text = fillPage(readFileSync(template, 'utf8'), readResults(), readFileSync(page, 'utf8'));
+  const results = readResults();
+  const text = fillPage(readFileSync(template, 'utf8'), results, readFileSync(page, 'utf8'));
   const formatted = await format(text, { ...(await resolveConfig(page)), filepath: page });
   const lines = formatted.split('\n').length - 1;
   if (lines > pageLinesMax)
     throw new UsageError(`${template} produces ${lines} lines, but the limit is ${pageLinesMax}`);
   writeFileSync(page, formatted);
+  const [puts, gets] = [results.get('puts'), results.get('gets')];
+  if (puts !== undefined && gets !== undefined) {
+    const panels = [toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)];
+    writeFileSync(chart, drawChart(panels));
+  }
   console.log(`\nwrote ${page}`);
+}
+
+function toPanel(title: string, operation: string, run: Result): Panel {
+  const bars = Object.entries(chartLabels).flatMap(([system, label]) => {
+    const rates = findFigures(run, `${operation}, 256 callers, ${system}`, 'calls/s');
+    return rates.length === 0 ? [] : [{ label, isOwn: system.startsWith('Skerry'), ...computeSpread(rates) }];
+  });
+  return { title: `${title} per second, 256 callers`, bars };
 }
 
 /** Runs a workload in its own process. If it fails, the page omits its results and the others still run. */

@@ -22,7 +22,7 @@ export const signalMs = 100;
 /** The warm-up before each run, in seconds. A target is idle while the other targets are measured. */
 export const settleSeconds = 0.3;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 290;
+export const pageLinesMax = 310;
 /** The intervals at which a failover and the marking of a slow store are polled for, in milliseconds. */
 export const failoverPollMs = 50;
 export const slowMarkPollMs = 250;

@@ -56,7 +56,7 @@ function runName([first = '', second = '']: readonly string[]): string {
 
 function fillPlaceholder(fields: readonly string[], results: ReadonlyMap<string, Result>): string {
   const run = results.get(runName(fields));
-  const values = (group = '', figure = ''): number[] => findRuns(run, group).map((figures) => figures[figure] ?? NaN);
+  const values = (group?: string, figure?: string): number[] => findFigures(run, group, figure);
   switch (fields[0]) {
     case 'conditions':
       return describeConditions([...results.values()]);
@@ -91,6 +91,11 @@ function describeConditions(results: readonly Result[]): string {
     throw new UsageError(`the results of a section come from more than one ${name}: ${values.join('; ')}; rerun them`);
   };
   return `Measured at commit ${common('commit')} on ${date}, on ${common('machine')}.`;
+}
+
+/** Returns a figure of each run of a group. `*` in the group's name matches any text. */
+export function findFigures(run: Result | undefined, group = '', figure = ''): number[] {
+  return findRuns(run, group).map((figures) => figures[figure] ?? NaN);
 }
 
 function findRuns(run: Result | undefined, group: string): Result['groups'][string] {
