@@ -13,7 +13,7 @@ export function encodeKey(partitioning: number, userKey: Buffer): Buffer {
   if (partitioning !== partitioningHash) return userKey;
   const out = Buffer.allocUnsafe(tokenBytes + userKey.length);
   out.writeUInt16BE(computeHashToken(userKey), 0);
-  userKey.copy(out, tokenBytes);
+  out.set(userKey, tokenBytes);
   return out;
 }
 

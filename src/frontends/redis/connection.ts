@@ -218,7 +218,7 @@ export class Connection extends RedisSession {
   #handle(request: Request): void {
     const args = request.slice(1);
     const pending = this.#enqueueReply(request);
-    const name = toKeyword(request[0]);
+    const name = toCommandName(request[0], this.lastCommand);
     if (this.replyMode !== 'off') this.replyMode = this.replyMode === 'skip-next' ? 'skip' : 'on';
     pending.isMuted = this.replyMode !== 'on';
     this.activeAtMs = this.frontend.runtime.nowMs();
@@ -509,6 +509,16 @@ function deferArgumentError(command: RedisCommand, args: Request): RedisCommand 
     if (!(error instanceof RedisError) || error instanceof CommandFormError) throw error;
     return { ...command, keys: noKeys, run: () => Promise.reject(error) };
   }
+}
+
+/** A pipeline often repeats a command, and comparing its name is cheaper than creating and hashing a string. */
+function toCommandName(word: Buffer | undefined, previous: string | null): string {
+  if (previous === null || word?.length !== previous.length) return toKeyword(word);
+  for (let at = 0; at < word.length; at++) {
+    const byte = word[at] ?? 0;
+    if ((byte >= 0x61 && byte <= 0x7a ? byte - 0x20 : byte) !== previous.charCodeAt(at)) return toKeyword(word);
+  }
+  return previous;
 }
 
 function formatAddress(host = '', port = 0): string {

@@ -65,7 +65,7 @@ export function keyRow(key: Buffer, database: number): Buffer {
 /** Like keyRow(), for a key whose slot is already known. */
 export function keyRowIn(slot: number, key: Buffer, database: number): Buffer {
   const row = rowIn(database, slot, keyArea, key.length);
-  key.copy(row, areaBytes);
+  row.set(key, areaBytes);
   return row;
 }
 

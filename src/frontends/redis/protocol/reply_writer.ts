@@ -58,7 +58,8 @@ export class ReplyWriter {
       this.#done.push(value);
     } else {
       this.#reserve(value.length);
-      this.#used += value.copy(this.#buffer, this.#used);
+      this.#buffer.set(value, this.#used);
+      this.#used += value.length;
     }
     this.#text('\r\n');
   }

@@ -131,7 +131,7 @@ export class RequestParser {
 
   /** Consumes a line. Returns its end, excluding the terminator, or -1 if it is incomplete. */
   #line(): number {
-    const end = this.#bytes.indexOf(lineFeed, this.#at);
+    const end = findLineFeed(this.#bytes, this.#at);
     if (end === -1) {
       const length = this.#bytes.length - this.#at;
       if (length > inlineBytesMax) throw new RedisError('ERR Protocol error: too big inline request');
@@ -156,6 +156,13 @@ export class RequestParser {
     if (count <= max) return isNegative ? -count : count;
     throw new RedisError(`ERR Protocol error: ${problem}`);
   }
+}
+
+/** Most lines hold only a count, and for those a loop is faster than a native call. */
+function findLineFeed(bytes: Buffer, from: number): number {
+  const end = Math.min(from + countDigitsMax, bytes.length);
+  for (let at = from; at < end; at++) if (bytes[at] === lineFeed) return at;
+  return bytes.indexOf(lineFeed, end);
 }
 
 /** Splits an inline command into words. Quotes preserve spaces, and double quotes allow escape sequences. */
