@@ -297,12 +297,15 @@ export class KvReads {
   }
 }
 
+const noKey = Buffer.alloc(0);
+
 /** Builds the result from the rows that were read, which may cover only the first keys. */
 function toRowsResult(userKeys: readonly Buffer[], rows: Rows): RowsResult {
   const next = userKeys[rows.length];
-  const found = userKeys.flatMap((key, at) => {
+  const found: RowsResult['rows'][number][] = [];
+  userKeys.forEach((key, at) => {
     const row = rows[at] ?? null;
-    return row === null ? [] : [{ key, row }];
+    if (row !== null) found.push({ key, row });
   });
-  return { rows: found, more: next !== undefined, nextKey: next ?? Buffer.alloc(0) };
+  return { rows: found, more: next !== undefined, nextKey: next ?? noKey };
 }

@@ -152,6 +152,11 @@ export class ReadSet {
     return { rows, stamps, isSnapshot };
   }
 
+  /** Whether a commit of these keys and of the ranges that were read takes no locks, by the route cache. */
+  isOneShard(items: readonly { readonly key: Buffer }[]): boolean {
+    return this.ranges.length === 0 && this.#commonShard(items.map(({ key }) => key)) !== null;
+  }
+
   #commonShard(keys: readonly Buffer[]): CachedShard | null {
     const [first = null, ...others] = keys.map((key) => this.#context.core.findShard(key));
     return others.every((shard) => shard === first) ? first : null;
@@ -174,7 +179,7 @@ function readOwnStore(core: BatchContext['core'], keys: readonly Buffer[]): Fetc
 }
 
 async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<FetchedRows> {
-  const { core, consistency, deadlineMs, signal, lane } = context;
+  const { core, consistency, maxStalenessMs, deadlineMs, signal, lane } = context;
   const [first] = keys;
   if (first !== undefined && keys.length === 1) {
     return new Promise((resolve, reject) => {
@@ -183,16 +188,18 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
       core.submit(operation, signal, lane);
     });
   }
-  const distinct = new Map(keys.map((key) => [key.toString('latin1'), toBatchItem(core, key, key)]));
+  const names = keys.map((key) => key.toString('latin1'));
+  const distinct = new Map(keys.map((key, at) => [names[at], toBatchItem(core, key, key)]));
   const found = new Map<string, DecodedRow>();
   const stamped = new Map<string, AbsenceStamps>();
   const onStamps: BatchContext['onStamps'] = (covered, stamps) => {
     for (const key of covered) stamped.set(key.toString('latin1'), stamps);
   };
-  for (const { key, row } of await batchGet({ ...context, onStamps }, [...distinct.values()])) {
+  // Spreading `context` into an object with another property would take a slow path of V8.
+  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, lane, onStamps };
+  for (const { key, row } of await batchGet(stamping, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }
-  const names = keys.map((key) => key.toString('latin1'));
   return { rows: names.map((name) => found.get(name) ?? null), stamps: names.map((name) => stamped.get(name)) };
 }
 

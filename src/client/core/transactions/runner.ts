@@ -112,7 +112,7 @@ export class TransactionRunner {
         const counts = this.#policy?.mayReuseCounts(beganMs) === true ? progress.counts : [];
         progress.counts = [];
         transaction.reads.assumeCounts(counts);
-        const committed = await this.#attempt(transaction, progress, { ...request, context });
+        const committed = await this.#attempt(transaction, progress, request, context);
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
         if (counts.some(({ hasChanged }) => hasChanged)) {
@@ -166,13 +166,14 @@ export class TransactionRunner {
     transaction: TransactionAttempt,
     progress: Progress,
     request: TransactionRequest<T>,
+    context: BatchContext,
   ): Promise<Committed<T> | null> {
-    const { body, context, report, after, allowUnlockedRanges } = request;
+    const { body, allowUnlockedRanges } = request;
     const { reads, requirements } = transaction;
     const reservation = progress.reservation?.number;
-    const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
-      const base = { mutations: [], checks: reads.checks(), ranges: reads.ranges, reservation, allowUnlockedRanges };
-      const merged = { ...base, ...more };
+    const commit = (write: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
+      const { mutations = [], checks = reads.checks(), report, after } = write;
+      const merged = { mutations, checks, report, after, ranges: reads.ranges, reservation, allowUnlockedRanges };
       return commitAtomically(
         isLargeCommit(merged) ? context : withRequestTimeout(context, request.requestTimeoutMs),
         merged,
@@ -201,7 +202,7 @@ export class TransactionRunner {
     this.checkWrite(mutations, ({ key }) => key);
     if (progress.footprint === null && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
-    const { applied, revision, findings, failedChecks } = await commit({ mutations, checks, report, after });
+    const { applied, revision, findings, failedChecks } = await commit({ mutations, checks, report: request.report, after: request.after });
     const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
     if (unmet !== undefined) throw unmet.error();
     if (!applied) return null;
@@ -216,7 +217,7 @@ export class TransactionRunner {
       progress.reservation.forget();
     }
     const isHandedOver = reservation === undefined && this.#policy?.handOver(transaction, mutations, revision) === true;
-    if (isHandedOver && checks.length > 1) {
+    if (isHandedOver && checks.length > 1 && !reads.isOneShard([...checks, ...mutations])) {
       // The requests that resolve this commit's locks are sent on the next tick. The successor needs no read,
       // so its commit would otherwise overtake them and hit the locks.
       await new Promise<void>((resolve) => this.core.runtime.nextTurn(resolve));
