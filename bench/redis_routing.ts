@@ -7,6 +7,7 @@ import { cpuSeconds } from './support/process_meters.js';
 import { type CommandLine, elementFor, member } from './support/redis_cases.js';
 import { RedisPipeline } from './support/redis_pipeline.js';
 import { formatTable, showFigure, showSpread } from './support/report.js';
+import { warmUp } from './support/warmup.js';
 import { parseSelection, workload } from './support/workload.js';
 
 const sortedSets = 12;
@@ -66,7 +67,7 @@ export const run = workload('redis-routing', specs, async (options, report) => {
     const requests = RedisPipeline.encode(
       Array.from({ length: requestsPerCase }, (_, at) => commands[command](at, keys)),
     );
-    for (const { pipeline } of builds) await pipeline.runFor(requests, Math.max(...outstanding), warmup);
+    await warmUp(builds, warmup, ({ pipeline }, time) => pipeline.runFor(requests, Math.max(...outstanding), time));
     for (const depth of outstanding) {
       const what = `${command.toUpperCase()}, ${depth} outstanding`;
       for (let round = 0; round < rounds; round++) {

@@ -12,6 +12,7 @@ import { settleSeconds } from './support/limits.js';
 import { prepareCheckout } from './support/peers/revision_target.js';
 import { cpuSeconds, ownCpuMs, rssBytes } from './support/process_meters.js';
 import { type Figures, formatTable, type Report, showSpread } from './support/report.js';
+import { warmUp } from './support/warmup.js';
 import { parseSelection, workload } from './support/workload.js';
 
 const shards = 16;
@@ -100,7 +101,7 @@ export const run = workload('slow-disk', specs, async (options, report) => {
     for (const name of names) {
       const loads: readonly Load[] = mixes[name];
       disk.set({ readMs: name === 'cached' ? 0 : 1 });
-      for (const subject of subjects) await runMix(subject, loads, options.warmup);
+      await warmUp(subjects, options.warmup, (subject, seconds) => runMix(subject, loads, seconds));
       for (let round = 0; round < options.rounds; round++) {
         for (const subject of round % 2 === 0 ? subjects : subjects.toReversed()) {
           for (const [result, figures] of await runMix(subject, loads, options.seconds)) {

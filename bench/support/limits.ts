@@ -21,6 +21,11 @@ export const retryMs = 100;
 export const signalMs = 100;
 /** The warm-up before each run, in seconds. A target is idle while the other targets are measured. */
 export const settleSeconds = 0.3;
+/**
+ * Systems are warmed up in turns of this many seconds. A process that then waited for a whole warm-up of
+ * another would have given up compiled code and memory, and would be slower in the first rounds.
+ */
+export const warmupTurnSeconds = 2;
 /** The maximum number of lines in docs/benchmarks.md. */
 export const pageLinesMax = 310;
 /** The intervals at which a failover and the marking of a slow store are polled for, in milliseconds. */

@@ -3,6 +3,7 @@ import { cpuSeconds, machineCpuSeconds } from '../process_meters.js';
 import { type Figures, type Report, showFigure } from '../report.js';
 import type { LoadGenerator } from './generator.js';
 import type { LoadRequest } from './protocol.js';
+import { warmUp } from '../warmup.js';
 
 /** One load on one system. */
 export interface LoadCase extends Pick<
@@ -35,9 +36,9 @@ const failed = 'failed calls';
  */
 export async function measureInRounds(cases: readonly LoadCase[], schedule: Schedule, report: Report): Promise<void> {
   const failedInWarmup = new Map<LoadCase, number>();
-  for (const load of schedule.warmup > 0 ? cases : []) {
-    failedInWarmup.set(load, (await measure(load, 0, schedule.warmup))[failed] ?? 0);
-  }
+  await warmUp(cases, schedule.warmup, async (load, seconds) => {
+    failedInWarmup.set(load, (failedInWarmup.get(load) ?? 0) + ((await measure(load, 0, seconds))[failed] ?? 0));
+  });
   for (let round = 0; round < schedule.rounds; round++) {
     for (const load of round % 2 === 0 ? cases : [...cases].reverse()) {
       const figures = await measure(load, settleSeconds, schedule.seconds);
