@@ -7,7 +7,8 @@ import { changeShard } from '../cluster/support.js';
 
 /*
  * Runs a cluster for the tests in clients/python/tests until stdin ends. It prints how to connect, and then
- * a line of JSON for each line `ACTION ARGUMENT`. With the argument `secure`, the cluster needs TLS and a user.
+ * a line of JSON for each line `ACTION ARGUMENT`. With the argument `secure`, the cluster needs TLS and a
+ * user.
  */
 
 const isSecure = process.argv[2] === 'secure';

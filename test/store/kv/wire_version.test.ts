@@ -92,7 +92,8 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
     wire.ResultKind.rows,
     partial,
   );
-  t.strictSame(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, count: 0 });
+  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0 };
+  t.strictSame(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, ...defaults });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
   assertMatch(t, batch.result?.value, {
     message: /upgrade the client/,
