@@ -25,7 +25,7 @@ type Tuple []any
 // an encoding of their own.
 type RawKey []byte
 
-// The encoding is described in docs/protocol.md.
+// The encoding is described in docs/internals/protocol.md.
 const (
 	bytesKeyTag    = 0xf8
 	tupleKeyTag    = 0xf9

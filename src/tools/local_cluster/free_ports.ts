@@ -1,4 +1,6 @@
+import { randomInt } from 'node:crypto';
 import { type AddressInfo, createServer, type Server } from 'node:net';
+import { freePortRange } from './limits.js';
 
 /**
  * Returns distinct loopback ports that were free a moment ago. Another process may take one before the server
@@ -7,19 +9,23 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
  */
 export async function freePorts(count: number, requested = 0): Promise<number[]> {
   const servers: Server[] = [];
+  const pick = (): number => randomInt(freePortRange.start, freePortRange.end);
   try {
-    for (let i = 0; i < count; i++) servers.push(await listen(i === 0 ? requested : 0));
+    for (let i = 0; i < count; i++) {
+      const first = i === 0 && requested !== 0 ? requested : pick();
+      servers.push(await listen(first, [pick(), pick(), 0]));
+    }
     return servers.map((server) => (server.address() as AddressInfo).port);
   } finally {
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }
 }
 
-function listen(port: number): Promise<Server> {
+function listen(port: number, [next, ...later]: readonly number[]): Promise<Server> {
   return new Promise((resolve, reject) => {
     const server = createServer();
     server.once('error', (error: NodeJS.ErrnoException) => {
-      if (port !== 0 && error.code === 'EADDRINUSE') resolve(listen(0));
+      if (next !== undefined && error.code === 'EADDRINUSE') resolve(listen(next, later));
       else reject(error);
     });
     server.listen(port, '127.0.0.1', () => resolve(server));

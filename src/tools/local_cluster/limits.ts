@@ -8,5 +8,7 @@ export const stopGraceMs = 5_000;
 export const keyspaceReadyMsMax = 300_000;
 /** How many times placement is started with new ports if another process has taken one of them. */
 export const portAttemptsMax = 3;
+/** Below the ephemeral ports, which the kernel could give to another socket while a server is stopped. */
+export const freePortRange = { start: 11_000, end: 20_000 } as const;
 /** How many lines of a server's output are shown if it fails to start. */
 export const outputLinesShown = 20;

@@ -155,9 +155,10 @@ t.test('a playground that cannot start says why', async (t) => {
   t.ok(run.stderr.includes(file), run.stderr);
 });
 
-t.test('free ports are available and distinct', async (t) => {
+t.test('free ports are available, distinct and not ephemeral', async (t) => {
   const ports = await freePorts(5);
   t.equal(new Set(ports).size, 5);
+  t.ok(Math.max(...ports) < 32_768, 'Linux gives out ports from 32768');
   for (const port of ports) {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));

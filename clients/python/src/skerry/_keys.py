@@ -1,4 +1,4 @@
-"""The order-preserving encoding of keys, and their hash. See "Keys" in docs/protocol.md."""
+"""The order-preserving encoding of keys, and their hash. See "Keys" in docs/internals/protocol.md."""
 
 import math
 import struct

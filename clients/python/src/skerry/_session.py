@@ -1,4 +1,4 @@
-"""Numbers writes, so that a shard applies each one once. See "Writes and deduplication" in docs/protocol.md.
+"""Numbers writes, so that a shard applies each one once. See "Writes and deduplication" in docs/internals/protocol.md.
 
 A sequence is outstanding while an attempt with it may still be sent. Each write tells its shard the lowest
 outstanding sequence among the shard's keys, so a write that is stuck holds back no other shard.
