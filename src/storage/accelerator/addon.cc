@@ -300,7 +300,7 @@ Output packValues(const Get& get, size_t threads) {
   if (get.isTooLarge()) return output;
   output.bytes.reserve(get.bytes + sizeof(uint32_t) * get.values.size());
   for (const auto& value : get.values) {
-    const uint32_t length = value ? value->size() : UINT32_MAX;
+    const uint32_t length = value ? static_cast<uint32_t>(value->size()) : UINT32_MAX;
     output.bytes.append(reinterpret_cast<const char*>(&length), sizeof length);
     if (value) output.bytes += *value;
   }

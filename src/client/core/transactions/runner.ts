@@ -202,7 +202,12 @@ export class TransactionRunner {
     this.checkWrite(mutations, ({ key }) => key);
     if (progress.footprint === null && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
-    const { applied, revision, findings, failedChecks } = await commit({ mutations, checks, report: request.report, after: request.after });
+    const { applied, revision, findings, failedChecks } = await commit({
+      mutations,
+      checks,
+      report: request.report,
+      after: request.after,
+    });
     const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
     if (unmet !== undefined) throw unmet.error();
     if (!applied) return null;
