@@ -85,6 +85,8 @@ const forbiddenPackages = [
     ['src/access', 'src/net/rpc', 'src/consensus', 'src/client', 'src/frontends'],
     [...grpc, ...native],
   ],
+  // The gateway is a gRPC service.
+  [['src/frontends/gateway'], native],
   [[...pureFolders, 'src/client/adapters'], io],
   [['src/tools/dashboard', 'src/model/text_form'], ['^[^.]']],
 ].map(([folders, names]) => ({

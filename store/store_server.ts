@@ -14,7 +14,7 @@ import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/server/run_server.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
 import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
-import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
+import { type GrpcServer, type GrpcService, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
 import { PortListener } from '../src/net/transport/port/port_listener.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
@@ -207,26 +207,8 @@ export class StoreServer {
       if (store.access.admit({ identity }).error === undefined) stream.allowLargeFrames();
       clients.accept(stream, identity);
     });
-    const recovery = {
-      store,
-      logger,
-      fatal,
-      description: () => this.#asRegistered(),
-      serversAreAuthenticated: this.#tls !== null,
-    };
     let registry: Registry | null = null;
-    this.#gateway = new Gateway({
-      cluster: () => this.#describeCluster(store),
-      admit: (caller) => store.access.admit(caller),
-      runtime: store.clusterRuntime,
-      logger,
-    });
-    const services = [
-      kvGrpcService(store.kv),
-      this.#gateway.service,
-      placementRecoveryService(recovery),
-      debugService(store.access, () => registry),
-    ];
+    const services = this.#createServices(store, () => registry);
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger, isServing: false });
     await store.start();
     this.#grpc.setServing(true);
@@ -236,6 +218,29 @@ export class StoreServer {
     registry = storeMetrics(store, this.#raftLog, transport);
     this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
+  }
+
+  #createServices(store: Store, registry: () => Registry | null): GrpcService[] {
+    const { logger, fatal } = this.#options;
+    const recovery = {
+      store,
+      logger,
+      fatal,
+      description: () => this.#asRegistered(),
+      serversAreAuthenticated: this.#tls !== null,
+    };
+    this.#gateway = new Gateway({
+      cluster: () => this.#describeCluster(store),
+      admit: (caller) => store.access.admit(caller),
+      runtime: store.clusterRuntime,
+      logger,
+    });
+    return [
+      kvGrpcService(store.kv),
+      this.#gateway.service,
+      placementRecoveryService(recovery),
+      debugService(store.access, registry),
+    ];
   }
 
   /** The frontends use a cluster client with this server's identity. */

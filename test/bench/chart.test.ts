@@ -12,5 +12,5 @@ t.test('bars are proportional to their medians, and each panel has its own scale
     widths.map((width) => width / (widths[0] ?? NaN)),
     [1, 0.2, 0.5],
   );
-  t.match(svg, '>a &lt; b<');
+  t.match(svg, />a &lt; b</);
 });

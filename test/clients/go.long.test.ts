@@ -92,8 +92,9 @@ t.test('the Go client works with a cluster of three stores', options, async (t) 
   await kv.typed(codecs.text).set('js text', 'é');
   await kv.typed(codecs.bytes).set(Buffer.from('js'), Buffer.of(0, 255));
   await kv.increment('shared counter', 40);
-  await using _lock = await kv.lock(['js', 1], { ttl: 600_000 });
+  const lock = await kv.lock(['js', 1], { ttl: 600_000 });
   await runGoTests(t, ['-run=^TestCluster'], env);
+  await lock.release();
   const entries = await kv.getMany([tuple('go'), 'go text', Buffer.from('go'), 'shared counter']);
   t.strictSame(
     entries.map(({ value }) => value),

@@ -9,6 +9,7 @@ import { classifyFailure, retryTable } from '../../src/client/core/router/retry_
 import { type Key, KeyCodec } from '../../src/client/kv/key_codec.js';
 import { computeHashToken } from '../../src/model/slot.js';
 import { Error as ErrorReply } from '../../src/net/gen/skerry/v1/error.js';
+import { assertThrows } from '../support/assertions.js';
 
 /* Checks the JavaScript client against the vectors that the Go and Python clients also have to pass. */
 
@@ -73,11 +74,11 @@ t.test('keys are encoded and decoded as in the vectors, which are in ascending o
 
 t.test('invalid keys are rejected for the reasons in the vectors', async (t) => {
   for (const { key, reason } of vectors.invalid_keys) {
-    t.throws(() => encode(key), { code: 'INVALID_ARGUMENT', details: { reason } });
+    assertThrows(t, () => encode(key), { code: 'INVALID_ARGUMENT', details: { reason } });
   }
   for (const { key } of vectors.longest_keys) t.equal(encode(key).length, keyBytesMax);
   for (const { encoded } of vectors.unreadable_keys) {
-    t.throws(() => whole.decode(Buffer.from(encoded, 'hex')), { code: 'UNREADABLE' }, encoded);
+    assertThrows(t, () => whole.decode(Buffer.from(encoded, 'hex')), { code: 'UNREADABLE' }, encoded);
   }
 });
 

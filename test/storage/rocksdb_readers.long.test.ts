@@ -5,6 +5,7 @@ import { skip } from './accelerator/availability.js';
 import { all, bytes, type Fixture, get } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
 import { openRocksdbFixture } from './rocksdb_fixture.js';
+import { testedBinding } from './tested_binding.js';
 
 /** Opens an engine that reads as it does on a slow disk. */
 const openFixture = (accelerator: boolean): Promise<Fixture> => openRocksdbFixture(accelerator, true);
@@ -43,4 +44,7 @@ async function raceWithWrites(t: Test, accelerator: boolean): Promise<void> {
 }
 
 t.test('reads that race with batches and large range deletes see whole batches', (t) => raceWithWrites(t, false));
-t.test("so do the reads of the accelerator's threads", { skip }, (t) => raceWithWrites(t, true));
+// The accelerator does not exist for harper, with which this file also runs.
+if (testedBinding !== 'harper') {
+  t.test("so do the reads of the accelerator's threads", { skip }, (t) => raceWithWrites(t, true));
+}

@@ -90,7 +90,7 @@ export class Gateway {
       } finally {
         this.#streams.delete(call);
         if (this.#streams.size === 0) {
-          this.#reauthorization?.cancel();
+          this.#reauthorization.cancel();
           this.#reauthorization = null;
         }
       }

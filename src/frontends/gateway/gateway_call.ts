@@ -3,6 +3,7 @@ import type { AuthResult, Credentials } from '../../access/authenticator.js';
 import type { KeyCoverage, Permissions } from '../../access/permissions.js';
 import { authorizationKey, hashToken, parseBearerToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
+import { realWallMs } from '../../base/real_time.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { OperationOptions } from '../../client/core/arguments.js';
 import type { ConnectOptions } from '../../client/core/connect_options.js';
@@ -48,7 +49,7 @@ export class GatewayCall {
     this.#token = parseBearerToken(grpc.metadata.get(authorizationKey)[0]?.toString() ?? '');
     this.#caller = { identity: getCallIdentity(grpc), tokenHash: this.#token === null ? null : hashToken(this.#token) };
     // grpc-js derives the deadline from the machine's wall clock, which may differ from the cluster time.
-    const leftMs = Number(grpc.getDeadline()) - Date.now();
+    const leftMs = Number(grpc.getDeadline()) - realWallMs();
     this.#startMs = options.runtime.nowMs();
     this.#endMs = this.#startMs + leftMs - Math.min(deadlineMarginMs, leftMs * deadlineMarginShare);
   }
