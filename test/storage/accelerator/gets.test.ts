@@ -55,8 +55,9 @@ void t.test('a corrupt table file fails the gets that read it', { skip }, async 
 });
 
 void t.test('a process can exit while gets are running', { skip }, (t) => {
+  const engineUrl = new URL('../../../src/storage/rocksdb/rocksdb_engine.js', import.meta.url);
   const program = `
-    const { openRocksdbEngine } = await import('${new URL('../../../src/storage/rocksdb/rocksdb_engine.js', import.meta.url).href}');
+    const { openRocksdbEngine } = await import('${engineUrl.href}');
     const engine = await openRocksdbEngine({ path: process.argv[2], accelerator: true, alwaysUsesReaders: true });
     const keys = Array.from({ length: 4_000 }, (_, i) => Buffer.from(String(i)));
     await Promise.race(Array.from({ length: 50 }, () => engine.getMany(keys)));
