@@ -1,7 +1,8 @@
-"""Numbers writes, so that a shard applies each one once. See "Writes and deduplication" in docs/internals/protocol.md.
+"""Numbers writes, so that a shard applies each one once.
 
 A sequence is outstanding while an attempt with it may still be sent. Each write tells its shard the lowest
-outstanding sequence among the shard's keys, so a write that is stuck holds back no other shard.
+outstanding sequence among the shard's keys, so a write that is stuck holds back no other shard. See
+"Writes and deduplication" in docs/internals/protocol.md.
 """
 
 from collections import deque
