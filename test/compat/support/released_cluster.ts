@@ -72,6 +72,8 @@ export class ReleasedCluster {
     await this.stop(signal, root);
     await Promise.all(this.cluster.placements.map((server) => server.start()));
     await Promise.all(this.cluster.stores.map((server) => server.start()));
+    // A restarted store serves before placement has its first report, and until then it gets no new replicas.
+    if (root === this.released) await this.writer.command.waitUntilHealthy();
   }
 
   /** The RocksDB bindings that the first placement member and the first store have recorded. */
