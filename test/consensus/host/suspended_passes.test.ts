@@ -88,6 +88,33 @@ t.test('after an uncached read, proposals are read ahead, also behind a suspende
   await cluster.close();
 });
 
+t.test('an entry does not wait for the values of a later one', async (t) => {
+  const { cluster, heldReads, applied, propose, release, group } = await startCluster();
+  await propose('cold a', cluster.cas(group(1), 'a', null, 'first'));
+  await propose('cold b', cluster.cas(group(1), 'b', null, 'first'));
+  // The entry is proposed, but not yet committed, when the pass of `b` begins.
+  const later = propose('cold c', cluster.cas(group(1), 'c', null, 'first'));
+  heldReads.shift()?.();
+  await later;
+  await release(0);
+  t.strictSame(applied, ['cold a', 'cold b']);
+  await release(0);
+  await cluster.close();
+});
+
+t.test('a write that overtakes a read does not pause reading ahead', async (t) => {
+  const { cluster, heldReads, propose, release, group } = await startCluster();
+  await propose('cold a', cluster.cas(group(1), 'a', null, 'first'));
+  await propose('put b', cluster.set(group(1), 'b', 'x'.repeat(20_000)));
+  await propose('cold b', cluster.cas(group(1), 'b', null, 'first'));
+  for (const at of [0, 0, 0]) await release(at);
+  await propose('cold c', cluster.cas(group(1), 'c', null, 'first'));
+  await propose('cold d', cluster.cas(group(1), 'd', null, 'first'));
+  t.equal(heldReads.length, 2);
+  for (const at of [0, 0]) await release(at);
+  await cluster.close();
+});
+
 t.test('a value that was read ahead does not hide an earlier write', async (t) => {
   const { cluster, propose, release, group } = await startCluster();
   await propose('cold a', cluster.cas(group(1), 'a', null, 'first'));

@@ -231,12 +231,12 @@ export class ApplyLoop {
   }
 
   async #readSuspended(keysToRead: readonly KeysToRead[], bytesMax: number): Promise<Overlay | null> {
-    const readingAhead = this.#readAhead.waitFor(keysToRead.map(({ peer }) => peer));
+    const wanted = distinct(keysToRead);
+    const readingAhead = this.#readAhead.waitFor(wanted);
     if (readingAhead !== null) {
       await readingAhead;
       const overlay: Overlay = new Map();
-      if (!isRunning(this.#host) || readCached(this.#host, distinct(keysToRead), bytesMax, overlay) !== null)
-        return overlay;
+      if (!isRunning(this.#host) || readCached(this.#host, wanted, bytesMax, overlay) !== null) return overlay;
     }
     return this.#read(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax));
   }

@@ -4,6 +4,7 @@ import { EngineError } from '../../../storage/engine.js';
 import type { HostContext } from '../host_context.js';
 import { prefetchKeysMax, readAheadTicks } from '../limits.js';
 import type { Replica } from '../replica/replica.js';
+import { overlayKey } from './apply_pass.js';
 
 /**
  * Loads the values that proposed commands will need into the engine's cache, while their entries are being
@@ -17,9 +18,8 @@ export class ReadAhead {
   /** Values that the cache does not keep, such as large ones, would be read twice. */
   #pausedUntilTick = 0;
   #keys: Buffer[] = [];
-  #groups: Replica[] = [];
-  /** The latest read of each group that has one in progress. */
-  readonly #reads = new Map<Replica, Promise<void>>();
+  /** The reads in progress by key, so that an entry does not wait for the values of later ones. */
+  readonly #reads = new Map<string, Promise<void>>();
   #readCount = 0;
 
   constructor(host: HostContext) {
@@ -45,41 +45,45 @@ export class ReadAhead {
     if (this.#host.engine.getNow(keys) !== null) return;
     this.activate();
     for (const key of keys) this.#keys.push(key);
-    this.#groups.push(peer);
   }
 
   start(): void {
-    if (this.#groups.length === 0) return;
-    const [keys, groups] = [this.#keys, this.#groups];
+    if (this.#keys.length === 0) return;
+    const keys = this.#keys;
+    const names = keys.map(overlayKey);
     this.#keys = [];
-    this.#groups = [];
     markReached('values-read-ahead');
-    const read = this.#load(keys)
-      .catch((error: unknown) => this.#host.fail(error))
-      .finally(() => {
+    const read: Promise<void> = this.#load(keys).then(
+      () => {
         this.#readCount--;
-        for (const peer of groups) if (this.#reads.get(peer) === read) this.#reads.delete(peer);
-      });
+        for (const name of names) if (this.#reads.get(name) === read) this.#reads.delete(name);
+      },
+      (error: unknown) => this.#host.fail(error),
+    );
     this.#readCount++;
-    for (const peer of groups) this.#reads.set(peer, read);
+    for (const name of names) if (!this.#reads.has(name)) this.#reads.set(name, read);
   }
 
   async #load(keys: readonly Buffer[]): Promise<void> {
     const { engine, options } = this.#host;
+    const stamp = engine.writeStamp;
     try {
       await engine.getMany(keys, Math.floor(options.limits.applyReadBytes / options.limits.suspendedPasses));
     } catch (error) {
       // The pass reads the keys again, and handles the engine's errors.
       if (!(error instanceof EngineError)) throw error;
     }
-    if (engine.getNow(keys) === null) this.#pausedUntilTick = this.#host.tick + readAheadTicks;
+    if (engine.getNow(keys) !== null) return;
+    // The cache also rejects a value if its key, or one with a similar hash, was written during the read.
+    const wasOvertaken = engine.writeStamp > stamp && keys.some((key) => engine.findLastWriteStamp(key) > stamp);
+    if (!wasOvertaken) this.#pausedUntilTick = this.#host.tick + readAheadTicks;
   }
 
-  /** Resolves when the groups' reads have ended. Returns null if they have none. */
-  waitFor(groups: Iterable<Replica>): Promise<unknown> | null {
+  /** Resolves when the reads of these keys have ended. Returns null if none is being read. */
+  waitFor(keys: readonly Buffer[]): Promise<unknown> | null {
     const reads = new Set<Promise<void>>();
-    for (const peer of groups) {
-      const read = this.#reads.get(peer);
+    for (const key of keys) {
+      const read = this.#reads.get(overlayKey(key));
       if (read !== undefined) reads.add(read);
     }
     return reads.size === 0 ? null : Promise.all(reads);
