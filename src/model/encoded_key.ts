@@ -70,8 +70,8 @@ export function endOfPrefix(prefix: Buffer): Buffer {
   return end;
 }
 
-/** The number of bytes compared in JavaScript: a keyspace prefix, a token and a few more. */
-const loopBytes = 16;
+/** The number of bytes compared in JavaScript: a keyspace prefix and a short tuple key. */
+const loopBytes = 32;
 
 /** Whether a key sorts before a bound. Most keys differ early, where a loop is cheaper than a native call. */
 export function isBelow(key: Uint8Array, bound: Uint8Array): boolean {

@@ -120,7 +120,8 @@ export class ReadBatcher {
     // They may have waited, so their shards are checked again.
     const reads = fetched.filter((read) => this.#mayRead(read));
     for (const { call } of reads) call.enter('engine');
-    const keys = reads.flatMap((read) => read.engineKeys);
+    const keys: Buffer[] = [];
+    for (const { engineKeys } of reads) for (const key of engineKeys) keys.push(key);
     const bytesMax = reads[0]?.call.op.kind === OpKind.exists ? existsBytesMax : fetchBytesMax;
     const clocks = reads.map(({ call }) => call.machine.timeUs);
     try {

@@ -18,6 +18,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <stdexcept>
 #include <string>
 #include <vector>
@@ -294,16 +295,52 @@ napi_value startGet(const Call& call) {
   return promise;
 }
 
+/** Returns where the next value begins. */
+char* putValue(char* out, std::optional<Slice> value) {
+  const uint32_t length = value ? static_cast<uint32_t>(value->size()) : UINT32_MAX;
+  out = std::copy_n(reinterpret_cast<const char*>(&length), sizeof length, out);
+  return value ? std::copy_n(value->data(), value->size(), out) : out;
+}
+
+napi_value getNow(const Call& call) {
+  rocksdb::DB& db = *call.attachment().db;
+  const std::vector<Slice> keys = call.buffers(1);
+  std::vector<rocksdb::PinnableSlice> values(keys.size());
+  std::vector<Status> statuses(keys.size());
+  rocksdb::ReadOptions options;
+  options.value_size_soft_limit = call.count(2);
+  db.MultiGet(options, db.DefaultColumnFamily(), keys.size(), keys.data(), values.data(), statuses.data());
+  size_t size = sizeof(uint32_t) * keys.size();
+  for (size_t i = 0; i < keys.size(); i++) {
+    if (statuses[i].IsAborted()) return nullptr;
+    if (statuses[i].IsNotFound()) continue;
+    check(statuses[i]);
+    size += values[i].size();
+  }
+  napi_value buffer;
+  void* memory = nullptr;
+  check(napi_create_buffer(call.env, size, &memory, &buffer));
+  char* out = static_cast<char*>(memory);
+  for (size_t i = 0; i < keys.size(); i++) {
+    out = putValue(out, statuses[i].ok() ? std::optional<Slice>(values[i]) : std::nullopt);
+  }
+  return buffer;
+}
+
+napi_value filterMemtables(const Call& call) {
+  // 1% of a memtable is about 25 bits for a row of 300 bytes, and 5 for the smallest rows.
+  check(call.attachment().db->SetOptions(
+      {{"memtable_prefix_bloom_size_ratio", "0.01"}, {"memtable_whole_key_filtering", "true"}}));
+  return nullptr;
+}
+
 Output packValues(const Get& get, size_t threads) {
   check(get.status);
   Output output{{}, {get.isTooLarge(), threads}};
   if (get.isTooLarge()) return output;
-  output.bytes.reserve(get.bytes + sizeof(uint32_t) * get.values.size());
-  for (const auto& value : get.values) {
-    const uint32_t length = value ? static_cast<uint32_t>(value->size()) : UINT32_MAX;
-    output.bytes.append(reinterpret_cast<const char*>(&length), sizeof length);
-    if (value) output.bytes += *value;
-  }
+  output.bytes.resize(get.bytes + sizeof(uint32_t) * get.values.size());
+  char* out = output.bytes.data();
+  for (const auto& value : get.values) out = putValue(out, value);
   return output;
 }
 
@@ -447,7 +484,11 @@ napi_value encodePage(const Call& call) {
   else iterator.SeekToFirst();
   const auto seekTime = std::max(readClock() - began, std::chrono::nanoseconds(0));
 
-  Output page;
+  // New memory for each page would cost a page fault for every 4 KiB.
+  constexpr size_t spareBytesMax = 4 << 20;
+  thread_local string spare;
+  Output page{std::move(spare)};
+  page.bytes.clear();
   string last;
   bool mayExpire = false;
   for (size_t rows = 0, bytes = 0; iterator.Valid() && rows < limit && bytes < maxBytes; rows++) {
@@ -474,6 +515,7 @@ napi_value encodePage(const Call& call) {
   check(napi_create_string_latin1(call.env, last.data(), last.size(), &lastKey));
   check(napi_set_element(call.env, result, 3, lastKey));
   check(napi_set_element(call.env, result, 4, toNumber(call.env, static_cast<size_t>(seekTime.count()))));
+  if (page.bytes.capacity() <= spareBytesMax) spare = std::move(page.bytes);
   return result;
 }
 
@@ -589,6 +631,8 @@ NAPI_MODULE_INIT() {
       {"attach", exported<attach>},
       {"detach", exported<detach>},
       {"close", exported<closeResource>},
+      {"filterMemtables", exported<filterMemtables>},
+      {"getNow", exported<getNow>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
       {"openView", exported<openView>},

@@ -26,6 +26,12 @@ export class NativeAccelerator implements Accelerator {
   constructor(addon: Addon, db: NativeDatabase) {
     this.#addon = addon;
     this.#db = addon.attach(db, acceleratedGetThreadsMax);
+    translateErrors(() => addon.filterMemtables(this.#db));
+  }
+
+  getNow(keys: readonly Buffer[], bytesMax: number): (Buffer | null)[] | null {
+    const values = translateErrors(() => this.#addon.getNow(this.#db, keys, bytesMax));
+    return values === undefined ? null : unpackBuffers(values.buffer);
   }
 
   getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined {

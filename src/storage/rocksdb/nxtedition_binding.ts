@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import pLimit from 'p-limit';
 import { assert } from '../../base/assert.js';
 import { loadAddon } from '../accelerator/addon.js';
 import { NativeAccelerator } from '../accelerator/native_accelerator.js';
@@ -74,9 +75,7 @@ class NxteditionDatabase implements Database {
   readonly #db: NativeDatabase;
   /** Only the thread that opened the database has one. */
   readonly #logTimer: NodeJS.Timeout | undefined;
-  /** The view reads that are running in libuv's pool, and those that wait for one of them to end. */
-  #pooledReads = 0;
-  readonly #waitingReads: (() => void)[] = [];
+  readonly #inPool = pLimit(pooledViewReadsMax);
 
   constructor(
     native: NxteditionModule,
@@ -163,16 +162,8 @@ class NxteditionDatabase implements Database {
     return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
   }
 
-  async #readInPool(iterator: NativeIterator, rowsMax: number): Promise<CursorRows> {
-    if (this.#pooledReads < pooledViewReadsMax) this.#pooledReads++;
-    else await new Promise<void>((resolve) => this.#waitingReads.push(resolve));
-    try {
-      return await callAsync<CursorRows>((done) => this.#native.iterator_nextv(iterator, rowsMax, done));
-    } finally {
-      const next = this.#waitingReads.shift();
-      if (next === undefined) this.#pooledReads--;
-      else next();
-    }
+  #readInPool(iterator: NativeIterator, rowsMax: number): Promise<CursorRows> {
+    return this.#inPool(() => callAsync<CursorRows>((done) => this.#native.iterator_nextv(iterator, rowsMax, done)));
   }
 
   #openIterator(options: Parameters<NxteditionModule['iterator_init']>[1]): NativeIterator {

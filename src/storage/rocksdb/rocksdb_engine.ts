@@ -275,12 +275,12 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     call: StorageCall,
     buffers: readonly Buffer[] | null,
     onReply: (reply: StorageReply) => T,
-    cost: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
+    { writeBytes, isRead }: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
   ): Promise<T> {
-    const rejection = this.unavailableError() ?? (cost.isRead ? this.#overload() : null);
+    const rejection = this.unavailableError() ?? (isRead ? this.#overload() : null);
     if (rejection !== null) return Promise.reject(rejection);
     return new Promise<T>((resolve, reject) => {
-      this.#register(call, buffers, { ...cost, onReply: (reply) => resolve(onReply(reply)), fail: reject });
+      this.#register(call, buffers, { writeBytes, isRead, onReply: (reply) => resolve(onReply(reply)), fail: reject });
     });
   }
 
