@@ -2,7 +2,7 @@ import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { sessionExpired, type TypedError, undetermined } from '../../src/model/wire_errors.js';
 import type { EntryTiming, ProposalOutcome } from '../../src/consensus/host/host.js';
-import type { Command } from '../../src/net/wire/entry_codec.js';
+import { type Command, createCommand } from '../../src/net/wire/entry_codec.js';
 import {
   encodeErrorResult,
   encodeRunResult,
@@ -80,7 +80,7 @@ export class KvWrites {
     // Pending writes are limited by their encoded size. Many small mutations take far more memory when
     // decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
-    const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
+    const command = createCommand('write', call.op.body, content, writeWeight(write));
     if (following.length === 0) {
       call.group.propose(command, (outcome, timing) => {
         const owner = findLockOwner(write.step);
@@ -134,9 +134,11 @@ export class KvWrites {
       return;
     }
     const result = {
-      ...emptyWriteResult,
       applied: true,
+      current: null,
       revision: first.revision,
+      failedChecks: [],
+      findings: [],
       followingRevisions: leadingRevisions(results.slice(1)),
     };
     call.complete(ResultKind.write, encodeWriteResult(result));
@@ -148,7 +150,7 @@ export class KvWrites {
     else if (result.kind === 'conflict') {
       this.#context.meter.countConflict(machine, write.checkKeys[result.failedChecks[0] ?? -1] ?? call.key);
       // The response may contain a large value.
-      const finish = (): void => call.complete(ResultKind.write, encodeWriteResult({ ...emptyWriteResult, ...result }));
+      const finish = (): void => call.complete(ResultKind.write, encodeConflict(result));
       this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
       // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
@@ -188,8 +190,17 @@ function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'counterFai
 function toRunEntry(outcome: FinalOutcome): WireResult {
   if (outcome.kind === 'counterFailed')
     return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
-  const result = { ...emptyWriteResult, ...outcome, applied: outcome.kind === 'written' };
-  return { id: 0, kind: ResultKind.write, body: encodeWriteResult(result) };
+  const body = outcome.kind === 'written' ? encodeApplied(outcome) : encodeConflict(outcome);
+  return { id: 0, kind: ResultKind.write, body };
+}
+
+function encodeApplied({ revision, findings }: Extract<WriteOutcome, { kind: 'written' }>): Buffer {
+  if (findings.length === 0) return encodeWritten(revision);
+  return encodeWriteResult({ applied: true, current: null, revision, failedChecks: [], findings });
+}
+
+function encodeConflict({ current, failedChecks }: Extract<WriteOutcome, { kind: 'conflict' }>): Buffer {
+  return encodeWriteResult({ applied: false, current, revision: 0, failedChecks, findings: [] });
 }
 
 /** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
@@ -198,11 +209,8 @@ function encodeWriteResponse(
   shardId: number,
 ): Buffer | TypedError | null {
   switch (result.kind) {
-    case 'written': {
-      const { revision, findings } = result;
-      if (findings.length === 0) return encodeWritten(revision);
-      return encodeWriteResult({ ...emptyWriteResult, applied: true, revision, findings });
-    }
+    case 'written':
+      return encodeApplied(result);
     case 'late':
       return encodeWriteResult(lateCommitToResult(result.clock));
     case 'status':

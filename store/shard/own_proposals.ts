@@ -1,5 +1,6 @@
 import { AdminCommand } from '../../src/net/gen/skerry/v1/kv.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
+import { createCommand } from '../../src/net/wire/entry_codec.js';
 import { encodeWriteCommand, type Mutation } from '../../src/net/wire/kv_codec.js';
 import { UnknownCommandError } from './unknown_command.js';
 
@@ -25,7 +26,7 @@ export function proposeWrite<Result>(
   after = 0,
 ): void {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations, after };
-  group.propose({ kind: 'write', bytes: encodeWriteCommand(command) }, done);
+  group.propose(createCommand('write', encodeWriteCommand(command)), done);
 }
 
 /** @throws UnknownCommandError */

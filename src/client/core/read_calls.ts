@@ -91,9 +91,11 @@ export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly 
 export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<readonly KeyRow[]>> = {
   optionNames: check.scanOptionNames,
   parse: check.parseBounds,
-  run: ({ core }, bounds, options) =>
+  run: ({ core }, { start, end, prefix }, options) =>
     scanPages(core, {
-      ...bounds,
+      start,
+      end,
+      prefix,
       fullScan: options.fullScan ?? true,
       after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
       limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),

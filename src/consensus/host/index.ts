@@ -69,6 +69,9 @@
  * generation, the whole chain of later tables and their values survives until the next full collection, which
  * makes each minor collection several times slower. Use an array, or a new Map for each tick.
  *
+ * Do not begin an object literal with a spread and then add a new field, as in `{ ...round, index }`. Node.js
+ * 20 gives each such object a shape of its own, which deoptimizes every function that reads it.
+ *
  * ## Limitations
  *
  * - After a failed leadership transfer, a leader has no lease for the rest of its term.

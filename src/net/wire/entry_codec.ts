@@ -12,9 +12,20 @@ export interface Command {
   /** A cache for the state machine's decoded form of the bytes. It is not encoded. */
   content?: unknown;
   /** The minimum size that it counts toward its entry, because it is costly to apply. It is not encoded. */
-  readonly weight?: number;
+  readonly weight?: number | undefined;
   /** True if it must be in the same entry as the previous command. It is not encoded. */
   readonly isJoined?: boolean;
+}
+
+/** Gives all proposed commands one shape, because a rare second one would deoptimize the write path. */
+export function createCommand(
+  kind: Command['kind'],
+  bytes: Buffer,
+  content?: Command['content'],
+  weight?: number,
+  isJoined = false,
+): Command {
+  return { kind, bytes, content, weight, isJoined };
 }
 
 /** What the leader adds to the commands of an entry: the fields of EntryPayload in kv.proto. */

@@ -224,8 +224,8 @@ function readOp(reader: Reader): WireOp {
   let consistency = 0;
   let allowForward = false;
   let kind: OpKind = OpKind.unknown;
-  let followingWrites: Buffer[] | null = null;
-  let maxStalenessMs: number | null = null;
+  let followingWrites: Buffer[] | undefined;
+  let maxStalenessMs: number | undefined;
   let body = emptyBytes;
   while (reader.more()) {
     const tag = reader.tag();
@@ -249,9 +249,20 @@ function readOp(reader: Reader): WireOp {
       }
     }
   }
-  const op = { id, shardId, confVer, version, timeoutMs, consistency, allowForward, kind, body };
-  const whole = followingWrites === null ? op : { ...op, followingWrites };
-  return maxStalenessMs === null ? whole : { ...whole, maxStalenessMs };
+  // Every operation has all fields, because a rare second shape would deoptimize the whole request path.
+  return {
+    id,
+    shardId,
+    confVer,
+    version,
+    timeoutMs,
+    consistency,
+    allowForward,
+    kind,
+    body,
+    followingWrites,
+    maxStalenessMs,
+  };
 }
 
 const resultsTag = (1 << 3) | 2;

@@ -130,9 +130,10 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     failedChecks: failedChecks ?? noNumbers,
     findings: findings ?? noMutationResults,
   };
-  if (resumeKey !== null) return { ...result, resumeKey };
-  const whole = lockedKeys === null ? result : { ...result, lockedKeys };
-  return followingRevisions === null ? whole : { ...whole, followingRevisions };
+  // A spread would give each such result a shape of its own, and deoptimize the code that reads results.
+  if (resumeKey !== null) return Object.assign(result, { resumeKey });
+  if (lockedKeys !== null) Object.assign(result, { lockedKeys });
+  return followingRevisions === null ? result : Object.assign(result, { followingRevisions });
 }
 
 function readMutationResult(reader: Reader): MutationResult {

@@ -162,7 +162,13 @@ const op = record({
   followingWrites: fc.array(bytes, { maxLength: 3 }),
   bound: fc.record({ maxStalenessMs: fc.nat({ max: 2 ** 32 - 1 }) }, { requiredKeys: [], noNullPrototype: true }),
 }).map(({ content: { kind, body, op: genOp }, followingWrites, bound, ...head }) => ({
-  ours: { ...head, ...bound, kind, body, ...(followingWrites.length === 0 ? {} : { followingWrites }) },
+  ours: {
+    ...head,
+    kind,
+    body,
+    followingWrites: followingWrites.length === 0 ? undefined : followingWrites,
+    maxStalenessMs: bound.maxStalenessMs,
+  },
   theirs: { ...head, ...bound, op: genOp, followingWrites },
 }));
 

@@ -265,7 +265,7 @@ export class WriteOperation extends Operation {
     const result = decodeWriteResult(body);
     if (this.run !== null && result.followingRevisions !== undefined) {
       const applied = { applied: true, current: null, failedChecks: [], findings: [] };
-      this.run.outcomes = result.followingRevisions.map((revision) => ({ ...applied, revision }));
+      this.run.outcomes = result.followingRevisions.map((revision) => ({ revision, ...applied }));
     }
     this.resolve(result.current === null ? result : { ...result, current: detached(result.current) });
     return true;

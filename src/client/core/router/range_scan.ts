@@ -119,9 +119,10 @@ export function fetchPage(
 ): Promise<ScanPage> {
   const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, signal, countBelow } = request;
   const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
-  const bounds = { ...range, ...counting, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining) };
-  const key = reverse ? noKey : range.startKey;
-  const bytes = range.startKey.length + range.endKey.length;
+  const { startKey, endKey } = range;
+  const bounds = { startKey, endKey, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining), ...counting };
+  const key = reverse ? noKey : startKey;
+  const bytes = startKey.length + endKey.length;
   return new Promise((resolve, reject) => {
     const init = { key, consistency, maxStalenessMs, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
     core.submit(new ScanOperation(init, bounds, resolve), signal, request.lane);

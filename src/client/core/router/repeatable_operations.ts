@@ -94,7 +94,7 @@ export class ScanOperation extends RepeatableOperation {
 
   constructor(init: OperationInit, bounds: ScanOp, resolve: (page: ScanPage) => void) {
     super(init, OpKind.scan, encodeScanOp(bounds), ResultKind.rows, (body) =>
-      resolve({ ...decodeRowsResult(body), shard: must(this.shard, 'the route of an operation that has a response') }),
+      resolve({ shard: must(this.shard, 'the route of an operation that has a response'), ...decodeRowsResult(body) }),
     );
     this.#bounds = bounds;
   }

@@ -239,11 +239,11 @@ export class Peer<Result> implements Group<Result>, Replica {
     const status = this.core.status();
     const { groupId, replicaId, appliedIndex: applied, confState, hibernation } = this;
     const progress = Array.from(status.progress.values(), (member) => ({
+      leaderRank: this.preference.rankOf(member.replicaId),
       ...member,
       recentActive: member.recentActive && !hibernation.isDisconnected(member.replicaId),
-      leaderRank: this.preference.rankOf(member.replicaId),
     }));
-    return { ...status, groupId, replicaId, hibernates: hibernation.isHibernating, applied, confState, progress };
+    return { groupId, ...status, replicaId, hibernates: hibernation.isHibernating, applied, confState, progress };
   }
 
   // Events from the host.

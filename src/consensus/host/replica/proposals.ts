@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { appendCompact } from '../../../base/short_list.js';
-import { encodeEntryPayload, plainStamp, type Command } from '../../../net/wire/entry_codec.js';
+import { createCommand, encodeEntryPayload, plainStamp, type Command } from '../../../net/wire/entry_codec.js';
 import type { ConfChange } from '../../raft/confchange/conf_change.js';
 import type { RawNode } from '../../raft/raw_node.js';
 import type { ProposeResult } from '../../raft/ready.js';
@@ -75,7 +75,9 @@ export class Proposals<Result> {
       // The commands share an entry, so they have the same status.
       done(outcome.status === 'applied' ? { ...outcome, result: results } : outcome, timing);
     };
-    for (const [at, command] of commands.entries()) this.#queue({ ...command, isJoined: at > 0 }, collect);
+    for (const [at, { kind, bytes, content, weight }] of commands.entries()) {
+      this.#queue(createCommand(kind, bytes, content, weight, at > 0), collect);
+    }
   }
 
   #hasCapacityFor(bytes: number, count: number): boolean {

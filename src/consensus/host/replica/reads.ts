@@ -94,7 +94,7 @@ export class Reads {
     this.#inFlight.splice(at, 1);
     if (index === readFailedIndex) this.#complete(round.callbacks, this.#failure('notLeader'));
     else if (index <= this.#peer.appliedIndex) this.#complete(round.callbacks, null);
-    else this.#indexed.push({ ...round, index });
+    else this.#indexed.push({ index, ...round });
   }
 
   appliedTo(applied: number): void {
