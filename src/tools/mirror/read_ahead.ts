@@ -16,7 +16,7 @@ export async function* readAhead(
   const stop = (): void => stopping.abort(signal.reason);
   signal.addEventListener('abort', stop);
   if (signal.aborted) stop();
-  const filling = buffer.fill(open(stopping.signal));
+  const filling = buffer.fill(open(stopping.signal), stopping.signal);
   try {
     for (let batch = await buffer.take(); batch !== null; batch = await buffer.take()) yield batch;
   } finally {
@@ -35,13 +35,14 @@ class ReadAheadBuffer {
   #wake: () => void = () => undefined;
 
   /** Never rejects. take() reports a failure after the batches that came before it. */
-  async fill(batches: AsyncIterable<LogBatch>): Promise<void> {
+  async fill(batches: AsyncIterable<LogBatch>, signal: AbortSignal): Promise<void> {
     const read = async (): Promise<void> => {
       for await (const batch of batches) {
         this.#batches.push(batch);
         for (const change of batch.changes) this.#bytes += changeBytes(change);
         this.#wake();
-        while (this.#bytes >= readAheadBytesMax) await this.#wait();
+        // A consumer that has stopped would never make room.
+        while (this.#bytes >= readAheadBytesMax && !signal.aborted) await this.#wait();
       }
     };
     [this.#end] = await Promise.allSettled([read()]);

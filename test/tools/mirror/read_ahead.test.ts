@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import type { LogBatch } from '../../../src/client/index.js';
@@ -53,4 +54,15 @@ t.test('the changes that arrived before a failure are delivered first', async (t
   };
   await assertRejects(t, consume(), /the source is gone/);
   t.equal(resolved, 3);
+});
+
+t.test('stops although a batch that was already on its way fills the buffer', async (t) => {
+  async function* open(stopped: AbortSignal): AsyncGenerator<LogBatch> {
+    yield { changes: [], resolved: 1 };
+    if (!stopped.aborted) await once(stopped, 'abort');
+    yield { changes: [1, 2, 3, 4].map((at) => ({ type: 'set', key: Buffer.of(at), row, revision: 2 })), resolved: 2 };
+  }
+  const batches = readAhead(open, signal);
+  await batches.next();
+  t.equal(await Promise.race([batches.return().then(() => 'stopped'), nextTurn('waiting')]), 'stopped');
 });
