@@ -22,17 +22,9 @@ import {
   formatTime,
   MirrorRefusal,
 } from './pair_checks.js';
+import { saveReport, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
-import {
-  adopt,
-  findEntries,
-  findStandby,
-  inspect,
-  openStandby,
-  saveReport,
-  type StandbyOptions,
-  toReport,
-} from './standby.js';
+import { adopt, findEntries, findStandby, inspect, openStandby, type StandbyOptions } from './standby.js';
 
 /**
  * `skerry mirror` keeps a standby keyspace in step with a source keyspace, usually in another cluster. It is

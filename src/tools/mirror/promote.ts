@@ -1,7 +1,6 @@
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
-import type { MetaClient } from '../../client/index.js';
 import { fencedReason, isStandby, isWritable } from '../../model/mirror_state.js';
 import { type MirrorPeer, MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { applyChanges } from './apply_changes.js';
@@ -17,8 +16,9 @@ import {
   isSameKeyspace,
   MirrorRefusal,
 } from './pair_checks.js';
+import { saveReport, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
-import { inspect, saveReport, type StandbyOptions, toReport } from './standby.js';
+import { inspect, type StandbyOptions } from './standby.js';
 
 /**
  * Makes a standby writable. A planned switchover has these steps, and a forced promotion only 1 and 4.
@@ -36,7 +36,7 @@ import { inspect, saveReport, type StandbyOptions, toReport } from './standby.js
 
 export interface SwitchoverOptions extends StandbyOptions, SourceOptions {
   /** The metadata table of the source's cluster. */
-  readonly sourceMeta: Pick<MetaClient, 'get' | 'list' | 'set' | 'delete'>;
+  readonly sourceMeta: StandbyOptions['cluster']['meta'];
 }
 
 /** Promotes a standby without losing a write. Returns its record. @throws SkerryError */

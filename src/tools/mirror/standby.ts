@@ -1,7 +1,6 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/index.js';
-import { type MirrorReport, mirrorReportPrefix } from '../../model/mirror_report.js';
 import { type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
@@ -10,9 +9,10 @@ import { KeyspaceClaim } from './claim.js';
 import { newCopyRecord } from './copy_source.js';
 import { initialShardsMax, requestTimeoutMs } from './limits.js';
 import { checkHistory, checkPair, MirrorRefusal, resetRemedy } from './pair_checks.js';
+import { saveReport, toReport } from './report.js';
 import { MirrorSource, type SourceOptions } from './source.js';
 
-/** Creates, adopts and resets a standby keyspace, and reports its progress to its cluster. */
+/** Creates, adopts and resets a standby keyspace. */
 
 export interface StandbyOptions {
   /** The cluster of the standby. */
@@ -104,27 +104,5 @@ export async function resetStandby(
     claim?.end();
     client?.close();
     source.close();
-  }
-}
-
-export function toReport(keyspaceId: number, record: MirrorRecord, problem: string | null = null): MirrorReport {
-  return { keyspaceId, completeAtMs: record.role === MirrorRole.STANDBY ? record.completeAtMs : null, problem };
-}
-
-/** Stores a report, or with null removes it. Only monitoring needs it, so a failure is just logged. */
-export async function saveReport(
-  {
-    cluster: { meta },
-    name,
-    log,
-  }: Pick<StandbyOptions, 'name' | 'log'> & { readonly cluster: Pick<BackupCluster, 'meta'> },
-  report: MirrorReport | null,
-): Promise<void> {
-  const key = mirrorReportPrefix + name;
-  try {
-    await (report === null ? meta.delete(key) : meta.set(key, JSON.stringify(report)));
-  } catch (error) {
-    if (!(error instanceof SkerryError)) throw error;
-    log(`could not update the metrics of keyspace ${name} in its cluster: ${error.message}`);
   }
 }
