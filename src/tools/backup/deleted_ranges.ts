@@ -27,8 +27,8 @@ export class DeletedRanges {
   add(deletion: ArchivedRangeDeletion): void {
     const { revision } = deletion;
     const start = deletion.startKey.compare(this.startKey) > 0 ? deletion.startKey : this.startKey;
-    const end = isBelow(deletion.endKey, this.endKey) && deletion.endKey.length > 0 ? deletion.endKey : this.endKey;
-    if (!isBelow(start, end)) return;
+    const end = isBeforeEnd(deletion.endKey, this.endKey) && deletion.endKey.length > 0 ? deletion.endKey : this.endKey;
+    if (!isBeforeEnd(start, end)) return;
     if (end !== this.endKey) this.#insert(end);
     this.#insert(start);
     const covered = this.#boundaries.getRange(
@@ -69,6 +69,6 @@ export class DeletedRanges {
 }
 
 /** An empty `end` is above every key. */
-function isBelow(key: Buffer, end: Buffer): boolean {
+function isBeforeEnd(key: Buffer, end: Buffer): boolean {
   return end.length === 0 || key.compare(end) < 0;
 }

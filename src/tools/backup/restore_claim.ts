@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { restoreMarkerPrefix } from '../../model/backup_report.js';
 import { sleep, type TimerHandle } from '../../base/runtime.js';
+import { hasReason } from '../../client/core/history/history_calls.js';
 import { SkerryError } from '../../client/index.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError } from './backup_target.js';
@@ -136,8 +137,7 @@ export class RestoreClaim {
       await this.#cluster.meta.set(restoreMarkerPrefix + this.#name, JSON.stringify(this.marker), { ifVersion });
       this.#renewedAtMs = startMs;
     } catch (error) {
-      const isTaken = error instanceof SkerryError && error.details['reason'] === 'VERSION_NOT_MATCH';
-      throw isTaken ? restoreInProgress(this.#name) : error;
+      throw hasReason(error, 'VERSION_NOT_MATCH') ? restoreInProgress(this.#name) : error;
     }
   }
 }

@@ -1,4 +1,4 @@
-import { decodeKey, endOfPrefix, hasPrefix, inRange, rangesOverlap } from '../../model/encoded_key.js';
+import { decodeKey, endOfPrefix, hasPrefix, inRange, rangesOverlap, toMapKey } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
@@ -184,7 +184,7 @@ class RestorePass {
         const change = decodeChange(record);
         const { key, revision } = change;
         if (revision <= after || revision > plan.revision || !this.#shouldRestore(key, revision)) continue;
-        newest.set(key.toString('latin1'), change);
+        newest.set(toMapKey(key), change);
       }
       // A buffered change keeps its whole chunk in memory.
       bufferedBytes += chunk.bytes;

@@ -4,6 +4,7 @@ import { gunzipSync } from 'node:zlib';
 import type { Command } from 'commander';
 import { profileMsMax } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
+import { forEachBounded } from '../../../client/core/bounded.js';
 import type { AdminClient } from '../../../client/index.js';
 import { StoreState } from '../../../net/gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
@@ -76,15 +77,12 @@ async function fill(bundle: Bundle, admin: AdminClient, profileMs: number): Prom
     ...status.members.map(({ memberId, address }) => ({ name: `placement-${memberId}`, address })),
     ...stores.map(({ storeId, address }) => ({ name: `store-${storeId}`, address })),
   ];
-  const inspectEach = async (): Promise<void> => {
-    for (let server = servers.shift(); server !== undefined; server = servers.shift()) {
-      const found = await bundle.collect(server.name, admin.inspectServer(server.address, profileMs));
-      if (found === null) continue;
-      await bundle.write(`${server.name}.metrics.txt`, found.metrics);
-      if (profileMs > 0) await bundle.write(`${server.name}.cpuprofile`, gunzipSync(found.cpuProfile));
-    }
-  };
-  await Promise.all(Array.from({ length: inspectionsAtOnceMax }, inspectEach));
+  await forEachBounded(servers, inspectionsAtOnceMax, async (server) => {
+    const found = await bundle.collect(server.name, admin.inspectServer(server.address, profileMs));
+    if (found === null) return;
+    await bundle.write(`${server.name}.metrics.txt`, found.metrics);
+    if (profileMs > 0) await bundle.write(`${server.name}.cpuprofile`, gunzipSync(found.cpuProfile));
+  });
 }
 
 export function debugCommand(): Command {

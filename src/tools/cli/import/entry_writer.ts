@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type SkerryClient, SkerryError } from '../../../client/index.js';
+import { toMapKey } from '../../../model/encoded_key.js';
 import {
   importBytesInFlightMax,
   importFirstWindow,
@@ -42,7 +43,7 @@ export class EntryWriter {
     try {
       for await (const entry of entries) {
         if (this.#latest.size === 0) this.#progressAtMs = performance.now();
-        this.#latest.set(entry.key.toString('latin1'), entry);
+        this.#latest.set(toMapKey(entry.key), entry);
         void this.#write(entry);
         while (!this.#hasRoom() && this.#failures.length === 0) await this.#nextCompletion();
         if (this.#failures.length > 0) break;
@@ -62,7 +63,7 @@ export class EntryWriter {
   }
 
   async #write(entry: ImportedEntry): Promise<void> {
-    const name = entry.key.toString('latin1');
+    const name = toMapKey(entry.key);
     this.#writes++;
     this.#bytes += entry.value.length;
     if (!(await this.#attempt(entry))) this.#rejected.push(entry);
@@ -77,7 +78,7 @@ export class EntryWriter {
     while (this.#hasRoom() && this.#failures.length === 0) {
       const entry = this.#rejected.shift();
       if (entry === undefined) return;
-      if (this.#latest.get(entry.key.toString('latin1')) === entry) void this.#write(entry);
+      if (this.#latest.get(toMapKey(entry.key)) === entry) void this.#write(entry);
       else this.#count();
     }
   }
