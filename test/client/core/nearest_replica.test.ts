@@ -123,6 +123,29 @@ testInZones(t, 'a follower read of a hibernating shard takes only round trips', 
   t.ok(tookMs < 10, `it took ${tookMs} ms`);
 });
 
+// https://github.com/tikv/tikv/issues/18417 and https://github.com/tikv/tikv/pull/9239
+testInZones(t, 'follower reads during leader transfers are current, and wait for no timeout', async (t, zones) => {
+  const { world, leader, near, other, writer, reader } = zones;
+  const admin = await world.cluster.admin();
+  const [shardId = 0] = world.shardIds();
+  for (const target of [other, near, leader]) {
+    await writer.set('key', target.name);
+    const transfer = admin.transferLeader({ shardId, storeId: target.storeId, wait: true });
+    const hasTakenOver = (): boolean => target.store?.multi.group(shardId)?.isLeader() === true;
+    const reads = [];
+    // A read is in flight at every step of the transfer, and until the new leader has committed an entry.
+    for (let readsAfter = 0; readsAfter < 20; readsAfter += Number(hasTakenOver())) {
+      reads.push(timed(world, reader.get('key', { consistency: 'follower' })));
+      await world.pass(0.2);
+    }
+    await transfer;
+    const wrong = (await Promise.all(reads)).filter(
+      ({ result, tookMs }) => result.value !== target.name || tookMs >= replicaStallMs,
+    );
+    t.strictSame(wrong, [], `${reads.length} reads during the transfer to ${target.name}`);
+  }
+});
+
 // https://github.com/etcd-io/etcd/issues/10589
 testInZones(t, 'a learner serves all three kinds of reads, also beside a single voter', async (t, zones) => {
   const { world, leader, near, open } = zones;

@@ -3,7 +3,7 @@ import { SkerryError } from '../../../src/client/index.js';
 import { mirrorReportPrefix, readMirrorReport } from '../../../src/model/mirror_report.js';
 import { createBackup } from '../../../src/tools/backup/create_backup.js';
 import { takeoverMs } from '../../../src/tools/mirror/limits.js';
-import { forcePromotion } from '../../../src/tools/mirror/promote.js';
+import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
 import { resetStandby } from '../../../src/tools/mirror/standby.js';
 import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
@@ -189,4 +189,28 @@ t.test('an idle source shows no lag, and a stopped mirror does', async (t) => {
   await mirror.stop();
   await pair.advance(70_000);
   assertMatch(t, await warnings(), [/is \d+ s behind its source/]);
+});
+
+// https://github.com/etcd-io/etcd/issues/7356
+t.test('a standby at its quota keeps whole transactions, and catches up when the quota is lifted', async (t) => {
+  const pair = await Pair.create(t, sites);
+  const { raw } = await pair.connect(source);
+  await raw.set('large', 'x'.repeat(5_000));
+  await pair.sync();
+  const before = await pair.entries(standby);
+  await standby.saved.admin.setKeyspaceLimits(pair.name, { storageBytes: 1_000 });
+  await pair.advance(5_000);
+  await raw.write({ mutations: [{ type: 'set', key: 'large', value: 'y'.repeat(4_000) }, ...sets('z', 2)] });
+
+  const mirror = pair.start();
+  await logged(mirror, /will continue: .*quota/);
+  await mirror.stop();
+  await assertRejects(t, switchOver(pair.options()), { code: 'QUOTA_EXCEEDED' });
+  await t.resolves(raw.set('later', 'v'), 'the failed switchover has not frozen the source');
+  t.strictSame(await pair.entries(standby), before);
+
+  await standby.saved.admin.setKeyspaceLimits(pair.name, { storageBytes: 0 });
+  await pair.advance(takeoverMs);
+  await pair.sync();
+  t.strictSame(await pair.entries(standby), await pair.entries(source));
 });
