@@ -210,7 +210,7 @@ function callError({ language }: ClientWorker, { op }: WorkerRequest, { error, m
   return new Error(`${language}: ${op} failed with ${error}: ${message}`);
 }
 
-async function succeed(client: ClientWorker, request: WorkerRequest): Promise<WorkerResponse> {
+export async function succeed(client: ClientWorker, request: WorkerRequest): Promise<WorkerResponse> {
   const response = await client.call(request);
   if (response.error !== undefined) throw callError(client, request, response);
   return response;

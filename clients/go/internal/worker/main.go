@@ -4,6 +4,7 @@
 //
 // It reads one JSON request per line from stdin, runs the requests concurrently, and writes one JSON response
 // per line to stdout. It exits when stdin has ended and all requests have their responses.
+// SKERRY_TEST_CA names a CA file and enables TLS, and SKERRY_TEST_TOKEN holds an access token.
 package main
 
 import (
@@ -50,7 +51,13 @@ func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: worker PLACEMENT_ADDRESSES KEYSPACE")
 	}
-	config := skerry.Config{Placement: []string{os.Args[1]}, Keyspace: os.Args[2]}
+	config := skerry.Config{Placement: []string{os.Args[1]}, Keyspace: os.Args[2], Token: os.Getenv("SKERRY_TEST_TOKEN")}
+	if ca := os.Getenv("SKERRY_TEST_CA"); ca != "" {
+		var err error
+		if config.TLS, err = skerry.LoadTLS(ca, "", ""); err != nil {
+			log.Fatal(err)
+		}
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	client, err := skerry.Connect(ctx, config)
 	cancel()
