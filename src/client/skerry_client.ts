@@ -188,8 +188,7 @@ export class SkerryClient {
    *
    * - The cost does not depend on the number of keys. Shards are processed one at a time, each atomically and
    *   at most once. After an error, some keys may have been deleted, so call it again.
-   * - The call is not ordered with other writes to these keys. Await earlier writes before it, and await it
-   *   before later writes.
+   * - It is applied after this client's earlier writes to these keys, and its later ones wait for it.
    * - In a hash keyspace, only a prefix with a complete {hash tag} is a range. Other prefixes need
    *   `fullScan`, which scans the whole keyspace and deletes the keys individually.
    */

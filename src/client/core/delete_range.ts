@@ -1,5 +1,5 @@
 import { assert, must } from '../../base/assert.js';
-import { type KeySpan, partitioningHash } from '../../model/encoded_key.js';
+import { decodeKey, hasPrefix, inRange, type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
 import {
@@ -14,13 +14,29 @@ import { SkerryError } from '../errors.js';
 import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from '../limits.js';
 import { DeleteRangeOperation, type WriteConditions } from './router/operation.js';
 import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
+import { RangeWrite } from './router/range_write.js';
 
+/** Deletes a range after the client's earlier writes to its keys, and before the later ones. */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
-  const { partitioning } = context.core.keyspace;
+  const { core, consistency, deadlineMs } = context;
+  const { partitioning } = core.keyspace;
   const range = encodedRange(partitioning, bounds);
   if (range === null) return;
-  if (partitioning === partitioningHash && !hasHashTag(bounds.prefix)) await deleteFound(context, bounds);
-  else await deleteSpan(context, range);
+  const { startKey, endKey } = range;
+  const needsScan = partitioning === partitioningHash && !hasHashTag(bounds.prefix);
+  const contains = (key: Buffer): boolean =>
+    needsScan ? hasPrefix(decodeKey(partitioning, key), bounds.prefix) : inRange(key, startKey, endKey);
+  const direct: BatchContext = { ...context, lane: 'direct' };
+  await new Promise<void>((resolve, reject) => {
+    const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
+    const write = new RangeWrite(init, contains, () => {
+      const deletion = needsScan ? deleteFound(direct, bounds) : deleteSpan(direct, range);
+      // From here on only the deletion settles the call, because it knows whether a part was applied.
+      resolve(deletion);
+      return deletion;
+    });
+    core.submit(write, context.signal, context.lane);
+  });
 }
 
 /** Deletes encoded keys shard by shard. Each completed part determines where the next one begins. */
@@ -71,7 +87,7 @@ function start(
 
 /** Scans for the keys and deletes them. A prefix without a hash tag is not a range in a hash keyspace. */
 async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<void> {
-  const { core, deadlineMs, signal, consistency } = context;
+  const { core, deadlineMs, signal, consistency, lane } = context;
   const pages = scanPages(core, {
     ...bounds,
     limit: Infinity,
@@ -81,6 +97,7 @@ async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<vo
     consistency,
     time: { timeoutMs: timeoutMsMax, endMs: deadlineMs },
     signal,
+    lane,
   });
   let keys: Buffer[] = [];
   let parts = 0;

@@ -252,7 +252,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /**
    * Deletes a range, shard by shard. The deletion is atomic within each shard, and returns no count. It is
-   * not ordered with other writes, so await earlier writes first.
+   * applied after this client's earlier writes to the range, and its later ones wait for it.
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
     const { client, keys, leases } = this.#scope;

@@ -53,3 +53,53 @@ t.test('an unbounded range is rejected, so that a forgotten bound cannot delete 
   const { client } = await setUp(t, range);
   assertMatch(t, await errorOf(client.deleteRange({ prefix: undefined })), { details: { reason: 'RANGE_UNBOUNDED' } });
 });
+
+for (const [kind, shape] of [
+  ['an ordered', { ...range, splitKeys: ['p/3', 'p/6'] }],
+  ['a hash', { shards: 4 }],
+] as const) {
+  for (const inFlightOps of [2, 64]) {
+    t.test(`a deletion keeps its place among the writes to ${kind} keyspace, ${inFlightOps} in flight`, async (t) => {
+      const { client } = await setUp(t, shape, { inFlightOps });
+      const keys = ['p/1', 'p/2', 'p/4', 'p/5', 'p/7', 'p/8', 'q'];
+      const deleteAll = (): Promise<void> => client.deleteRange({ prefix: 'p/', fullScan: true });
+      const setAll = (value: string): Promise<unknown> =>
+        client.batchWrite(keys.map((key) => ({ type: 'set', key, value })));
+      await Promise.all([
+        ...['first', 'second', 'third'].map(setAll),
+        deleteAll(),
+        client.set('p/4', 'between'),
+        deleteAll(),
+        client.set('p/1', 'later'),
+        client.set('p/9', 'later'),
+      ]);
+      const values = await client.batchGet([...keys, 'p/9']);
+      t.equal(values.join(), 'later,,,,,,third,later');
+      assertMatch(t, client.stats(), { inFlight: 0, waiting: 0 });
+    });
+  }
+}
+
+t.test('a deletion that is aborted while it waits deletes nothing, and lets later writes start', async (t) => {
+  const { cluster, client } = await setUp(t, range);
+  const controller = new AbortController();
+  const earlier = client.set('p/1', '1');
+  const deleted = errorOf(client.deleteRange({ prefix: 'p/' }, { signal: controller.signal }));
+  const later = [client.set('p/1', '2'), client.set('p/2', '2')];
+  controller.abort();
+  assertMatch(t, await deleted, { code: 'ABORTED', details: { maybeApplied: false } });
+  await Promise.all([earlier, ...later]);
+  t.equal([...cluster.values.values()].join(), '2,2');
+});
+
+t.test('a deletion that fails lets later writes start, and never delays those outside its range', async (t) => {
+  const { cluster, client } = await setUp(t, { ...range, splitKeys: ['p/5'] });
+  const controller = new AbortController();
+  const deleted = errorOf(client.deleteRange({ prefix: 'p/' }, { signal: controller.signal }));
+  const inside = client.set('p/1', '1');
+  await client.set('a', '1');
+  t.strictSame([...cluster.values.keys()], ['a']);
+  controller.abort();
+  await Promise.all([deleted, inside]);
+  assertMatch(t, client.stats(), { inFlight: 0, waiting: 0 });
+});

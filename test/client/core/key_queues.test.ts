@@ -70,3 +70,35 @@ t.test('a write starts when no earlier write shares a key, in any order of compl
     }),
   );
 });
+
+t.test('writes to ranges and writes to their keys start in call order, and none is left waiting', async () => {
+  const step = fc.record({
+    kind: fc.constantFrom('enter', 'enterRange', 'leave'),
+    pick: fc.nat(),
+    names: fc.array(fc.nat(5).map(String), { minLength: 1, maxLength: 3 }),
+  });
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
+      const queues = new KeyQueues<Write>();
+      const model: Write[] = [];
+      const [begun, ranges] = [new Set<Write>(), new Set<Write>()];
+      const isInOrder = (write: Write, at: number): boolean => {
+        const ahead = model.slice(0, at).filter(({ names }) => names.some((name) => write.names.includes(name)));
+        if (!begun.has(write)) return ahead.length > 0;
+        return ahead.every((earlier) => ranges.has(earlier) && ranges.has(write));
+      };
+      return steps.every(({ kind, pick, names }) => {
+        if (kind === 'leave') for (const one of model.splice(pick % (model.length + 1), 1)) queues.leave(one);
+        else {
+          const write = new Write(names);
+          model.push(write);
+          if (kind === 'enterRange') ranges.add(write);
+          const contains = (key: Buffer): boolean => names.includes(key.toString());
+          if (kind === 'enter' ? queues.enter(write) : queues.enterRange(write, contains)) begun.add(write);
+        }
+        for (let next = queues.next(); next !== null; next = queues.next()) begun.add(next);
+        return model.every(isInOrder);
+      });
+    }),
+  );
+});

@@ -6,6 +6,7 @@ import type { LoadControl } from '../load/load_control.js';
 import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
 import { type Operation, WriteOperation } from './operation.js';
 import { overloadedError } from './operation_errors.js';
+import { RangeWrite } from './range_write.js';
 import type { RouterLimits } from './router_port.js';
 import { SuspendableWrite } from './suspendable_write.js';
 
@@ -81,7 +82,7 @@ export class AdmissionControl {
 
   /** Replaces a write by its parts in the queues of its keys. */
   divide(original: WriteOperation, groups: readonly (readonly number[])[], parts: readonly WriteOperation[]): void {
-    if (original.usesKeyQueues)
+    if (original.queueEntry.isQueued)
       this.#keyQueues.divide(
         original.queueEntry,
         groups,
@@ -136,9 +137,13 @@ export class AdmissionControl {
   }
 
   #begin(operation: Operation): void {
-    const waits =
-      operation instanceof WriteOperation && operation.usesKeyQueues && !this.#keyQueues.enter(operation.queueEntry);
-    if (waits) this.admission.park(operation);
+    if (operation instanceof WriteOperation && this.#queueWrite(operation)) this.admission.park(operation);
     else this.#router.start(operation);
+  }
+
+  /** Returns true if the write must wait for an earlier one. */
+  #queueWrite(operation: WriteOperation): boolean {
+    if (operation.usesKeyQueues) return !this.#keyQueues.enter(operation.queueEntry);
+    return operation instanceof RangeWrite && !this.#keyQueues.enterRange(operation.queueEntry, operation.contains);
   }
 }

@@ -26,6 +26,15 @@ export interface QueuedWrite extends KeyNode {
   blockedQueues: number;
 }
 
+/** Whether an encoded key is in a range. */
+export type KeyFilter = (key: Buffer) => boolean;
+
+interface QueuedRange<T> {
+  readonly contains: KeyFilter;
+  /** The later writes to keys of the range. Each counts the range as one blocked queue. */
+  readonly blocked: Set<T>;
+}
+
 /** The queue positions of a write. */
 export class KeyQueueEntry<
   W extends { readonly key: Buffer; readonly moreKeys: readonly Buffer[] },
@@ -48,6 +57,10 @@ export class KeyQueueEntry<
   get moreKeys(): readonly Buffer[] {
     return this.write.moreKeys;
   }
+
+  get isQueued(): boolean {
+    return this.keyHash >= 0;
+  }
 }
 
 /**
@@ -57,12 +70,16 @@ export class KeyQueueEntry<
  *
  * This is a hash table of intrusive linked lists. A write joins the queues of all its keys in one step, so
  * writes cannot deadlock.
+ *
+ * A write to a range cannot list its keys. It joins the queues that exist in the range, and blocks the writes
+ * that enter later.
  */
 export class KeyQueues<T extends QueuedWrite> {
   /** The head nodes of the queues, by hash slot. */
   readonly #heads: (KeyNode | null)[] = new Array<KeyNode | null>(keyQueueSlots).fill(null);
   /** Queued writes that can start now. They share no key, so they may start in any order. */
   readonly #ready: T[] = [];
+  readonly #ranges = new Map<QueuedWrite, QueuedRange<T>>();
 
   /**
    * Queues a write. Returns false if it must wait for an earlier write, in which case next() returns it
@@ -74,7 +91,45 @@ export class KeyQueues<T extends QueuedWrite> {
       write.moreKeyNodes = write.moreKeys.map((key) => createNode(key, write));
       for (const node of write.moreKeyNodes) this.#queue(node);
     }
+    if (this.#ranges.size > 0) this.#waitForRanges(write);
     return write.blockedQueues === 0;
+  }
+
+  /** Like enter(), for a write to a range. Two such writes may run concurrently, so they must commute. */
+  enterRange(write: T, contains: KeyFilter): boolean {
+    const nodes: KeyNode[] = [];
+    for (const first of this.#heads) {
+      for (let head = first; head !== null; head = head.nextKey) {
+        if (contains(head.key) && this.#hasKeyWrite(head)) nodes.push(createNode(head.key, write));
+      }
+    }
+    for (const node of nodes) this.#queue(node);
+    write.moreKeyNodes = nodes;
+    this.#ranges.set(write, { contains, blocked: new Set() });
+    return write.blockedQueues === 0;
+  }
+
+  /** Ranges that joined each other's queues could keep those queues alive indefinitely. */
+  #hasKeyWrite(head: KeyNode): boolean {
+    let node: KeyNode | null = head;
+    while (node !== null && this.#ranges.has(node.holder)) node = node.following;
+    return node !== null;
+  }
+
+  #waitForRanges(write: T): void {
+    for (const { contains, blocked } of this.#ranges.values()) {
+      if (!contains(write.key) && !write.moreKeys.some(contains)) continue;
+      blocked.add(write);
+      write.blockedQueues++;
+    }
+  }
+
+  #leaveRanges(write: T): void {
+    for (const later of this.#ranges.get(write)?.blocked ?? []) {
+      if (--later.blockedQueues === 0) this.#ready.push(later);
+    }
+    this.#ranges.delete(write);
+    if (write.blockedQueues > 0) for (const { blocked } of this.#ranges.values()) blocked.delete(write);
   }
 
   /** Returns the next queued write that can start, or null. */
@@ -91,6 +146,7 @@ export class KeyQueues<T extends QueuedWrite> {
     const followsPrevious = ({ previous: ahead }: KeyNode): boolean => ahead === null || ahead.holder === previous;
     for (let node = write.following; node !== null; node = node.following) {
       const { holder } = node;
+      if (this.#ranges.has(holder)) return;
       if (!followsPrevious(holder) || holder.moreKeyNodes?.every(followsPrevious) === false) return;
       yield holder as T;
       previous = holder;
@@ -102,6 +158,7 @@ export class KeyQueues<T extends QueuedWrite> {
     this.#dequeue(write);
     for (const node of write.moreKeyNodes ?? []) this.#dequeue(node);
     write.moreKeyNodes = null;
+    if (this.#ranges.size > 0) this.#leaveRanges(write);
   }
 
   /** Replaces a started write by its parts. Each group contains indexes into [key, ...moreKeys]. */

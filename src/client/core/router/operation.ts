@@ -199,7 +199,7 @@ export class WriteOperation extends Operation {
   isBatched = false;
   /** If true, this write does not start a run. */
   isSentAlone = false;
-  /** Whether it waits for the client's earlier writes to its keys. */
+  /** Whether it joins the queues of `key` and `moreKeys`. */
   readonly usesKeyQueues: boolean = true;
   readonly #mutations: readonly Mutation[];
   readonly #conditions: WriteConditions;
@@ -277,7 +277,7 @@ export class WriteOperation extends Operation {
  * shard. Retries delete exactly that range, in parts if the shard has split.
  */
 export class DeleteRangeOperation extends WriteOperation {
-  /** A range deletion joins no per-key queues, because its keys are unknown. */
+  /** The whole deletion is ordered by a RangeWrite. */
   override readonly usesKeyQueues = false;
   #end: Buffer;
   /** The end of the range as requested, if it was clamped. */

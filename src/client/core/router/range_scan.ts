@@ -23,6 +23,7 @@ interface ScanRequest extends KeyBounds {
   /** The timeout of each page, and the deadline of the scan. */
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
+  readonly lane?: Lane;
 }
 
 /**
@@ -102,7 +103,6 @@ export function hasHashTag(prefix: Buffer): boolean {
 interface PageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'> {
   /** If this is given, the store counts the rows instead of returning them. See ScanOp. */
   readonly countBelow?: Buffer;
-  readonly lane?: Lane;
 }
 
 /** Each page is traced by itself, because the time between two pages belongs to the caller. */
