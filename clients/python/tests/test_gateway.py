@@ -7,9 +7,12 @@ import grpc
 import pytest
 from clusters import TIMEOUT, raises
 from fake_cluster import FakeCluster, Stream
+from google.rpc.error_details_pb2 import ErrorInfo
+from google.rpc.status_pb2 import Status
 
 import skerry
 from skerry import _limits as limits
+from skerry._gateway import to_error
 from skerry._proto import gateway_pb2 as pb
 
 BROKEN = grpc.StatusCode.UNAVAILABLE
@@ -48,6 +51,16 @@ async def test_an_atomic_write_is_retried_with_the_same_idempotency_key(fake: Fa
     assert keys[0] == keys[1] != keys[2]
     with raises("INVALID_ARGUMENT", "NOT_COMMITTED"):
         bool(write)
+
+
+@pytest.mark.parametrize("may_be_applied", [False, True])
+def test_a_store_that_closes_its_own_client_counts_as_unavailable(may_be_applied: bool) -> None:
+    status, metadata = Status(), {"retryable": "false", "may_be_applied": str(may_be_applied).lower()}
+    status.details.add().Pack(ErrorInfo(domain="skerry", reason="CLIENT_CLOSED", metadata=metadata))
+    trailers = grpc.aio.Metadata(("grpc-status-details-bin", status.SerializeToString()))
+    error = to_error(grpc.aio.AioRpcError(BROKEN, grpc.aio.Metadata(), trailers, "the client was closed", ""))
+    assert (error.code, error.retryable) == ("STORE_UNAVAILABLE", not may_be_applied)
+    assert error.may_be_applied == may_be_applied
 
 
 async def test_a_cluster_without_the_service_is_reported(fake: FakeCluster) -> None:
@@ -114,10 +127,20 @@ async def grant(fake: FakeCluster, token: int, resume_token: int = 0) -> Stream:
     return stream
 
 
-async def test_only_a_confirmed_lock_is_resumed(fake: FakeCluster) -> None:
+async def expect_release(fake: FakeCluster, token: int) -> None:
+    """Expects a new stream that resumes a lock only to release it."""
+    stream = await fake.next_call()
+    assert (await stream.receive()).acquire.resume_token == token
+    stream.send(pb.LockResponse(token=token))
+    assert (await stream.receive()).release
+    stream.send(grpc.StatusCode.OK)
+
+
+async def test_an_unconfirmed_lock_is_released_and_a_confirmed_one_is_resumed(fake: FakeCluster) -> None:
     lock = fake.client.lock("a", ttl=3600)
     acquire = asyncio.create_task(lock.acquire())
     (await grant(fake, 5)).send(BROKEN)
+    await expect_release(fake, 5)
     stream = await grant(fake, 6)
     assert not acquire.done()
     stream.send(pb.LockResponse(token=6, valid_for_ms=2_000_000))
@@ -152,3 +175,13 @@ async def test_a_cancelled_acquisition_releases_the_lock(fake: FakeCluster) -> N
     stream.send(pb.LockResponse(token=5, valid_for_ms=2_000_000))
     assert (await stream.receive()).release
     stream.send(grpc.StatusCode.OK)
+
+
+async def test_a_cancelled_acquisition_releases_the_lock_after_its_stream_breaks(fake: FakeCluster) -> None:
+    acquire = asyncio.create_task(fake.client.lock("a", ttl=3600).acquire())
+    stream = await grant(fake, 5)
+    acquire.cancel()
+    await asyncio.wait([acquire])
+    stream.send(BROKEN)
+    await respond(fake, [BROKEN])
+    await expect_release(fake, 5)

@@ -131,10 +131,15 @@ def to_error(cause: grpc.aio.AioRpcError | SkerryError, is_write: bool = False) 
         info = ErrorInfo()
         if detail.Unpack(info) and info.domain == "skerry":
             details = dict(info.metadata)
+            uncertain = details.pop("may_be_applied", "") == "true"
+            if info.reason == "CLIENT_CLOSED":
+                # This is the client inside the store, and another store can serve the call.
+                message = "the store is shutting down"
+                return SkerryError("STORE_UNAVAILABLE", message, may_be_applied=uncertain, retryable=not uncertain)
             return SkerryError(
                 cast(ErrorCode, info.reason),
                 message,
-                may_be_applied=details.pop("may_be_applied", "") == "true",
+                may_be_applied=uncertain,
                 retryable=details.pop("retryable", "") == "true",
                 details=details,
             )

@@ -6,7 +6,7 @@ which its request was sent. Within that time, the client can resume the lock at 
 
 import asyncio
 import math
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TypeAlias
 
 import grpc
@@ -94,6 +94,7 @@ class Tenure:
         self._request = request
         self._valid_until = math.inf
         self._is_over = False
+        self._unconfirmed_token = 0
         self.task = gateway.cluster.tasks.spawn(self._run())
         tenures.add(self)
         self.task.add_done_callback(lambda _: tenures.discard(self))
@@ -122,13 +123,30 @@ class Tenure:
                     can_restart = error.reason == "LOCK_LOST" and not self.acquired.done()
                     if not can_restart and not await self.failover.recover(error, self._valid_until):
                         raise
+                await self._release_unconfirmed()
         finally:
             self._is_over = True
+
+    async def _release_unconfirmed(self) -> None:
+        """The store may have sent a confirmation that never arrived. It then leaves the lock to expire."""
+        request = LockRequest(acquire=self._request)
+        request.acquire.resume_token, self._unconfirmed_token = self._unconfirmed_token, 0
+        deadline = now() + limits.LOCK_RELEASE_TIMEOUT
+        while request.acquire.resume_token and now() < deadline:
+            try:
+                with closing(_Stream(self._gateway, await self.failover.find_store(deadline))) as stream:
+                    await stream.send(request, deadline)
+                    await stream.release(deadline)
+                return
+            except SkerryError as error:
+                # LOCK_LOST means that the lock is free. The next acquisition reports any other final error.
+                if error.reason == "LOCK_LOST" or not await self.failover.recover(error, deadline):
+                    return
 
     async def _hold_at(self, store: Store) -> None:
         """Acquires or resumes the lock, and returns once it is released."""
         interval = self._request.ttl_ms / 1000 * limits.LOCK_CONFIRM_SHARE
-        stream = _Stream(self._gateway, store)
+        stream, token = _Stream(self._gateway, store), 0
         try:
             # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
             interruptions = [] if self.acquired.done() else [self._released]
@@ -144,6 +162,7 @@ class Tenure:
             await stream.release(self._valid_until)
         finally:
             stream.close()
+            self._unconfirmed_token = 0 if self.acquired.done() else token
 
     def _extend(self, token: int, valid_until: float) -> None:
         self.failover.succeeded()
