@@ -67,9 +67,11 @@ async function runUnit(folder: string, port: number, unit: string, options: read
   const suite = spawn('tclsh', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(suite, 'exit');
   let [passed, skipped] = [0, 0];
+  let isComplete = false;
   const failed: string[] = [];
   for await (const line of createInterface({ input: suite.stdout })) {
     if (options.includes('--verbose')) console.log(line);
+    isComplete ||= line.trim() === 'The End';
     // Remove the colour codes.
     const [, outcome, name = ''] = /^\[(\w+)\]: (.*)/.exec(line.replaceAll(/\x1b\[[\d;]*m/g, '')) ?? [];
     if (outcome === 'ok') passed++;
@@ -78,6 +80,12 @@ async function runUnit(folder: string, port: number, unit: string, options: read
     else if (outcome === 'skip' || outcome === 'ignore') skipped++;
   }
   await ended;
+  if (passed + failed.length === 0 || !isComplete) {
+    const cause = isComplete ? 'no test ran' : `tclsh ended early with ${suite.signalCode ?? suite.exitCode}`;
+    failed.push(`(${cause}: run the unit again with -- --verbose)`);
+    // Failed tests alone do not fail the run, because docs/redis.md lists known differences.
+    process.exitCode = 1;
+  }
   console.log(`${unit}: ${passed} passed, ${failed.length} failed, ${skipped} skipped`);
   for (const name of failed) console.log(`  ${name}`);
 }
