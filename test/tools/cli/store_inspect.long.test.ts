@@ -102,7 +102,7 @@ t.test('a stopped store is shown as a table and as JSON, without being modified'
   t.match(shown, /000000000001\.log +current +65536/);
   t.match(shown, /\n1 +6 +8 +6 +6 +11 +6 /);
   t.match(shown, /\n2 +6 +5 +5 +9 +22 +5 /);
-  t.match(shown, /no damage found/);
+  t.match(shown, /no corruption found/);
   t.match(shown, /engine: 1 file, 4 B; its rows are not read/);
   const json = await runSkerry(['store', 'inspect', path, '--shard', '2', '--output', 'json']);
   t.equal(json.code, exitCodes.ok, json.stderr);
@@ -156,7 +156,7 @@ t.test('a corrupt log causes a failure that names the shards, and is not modifie
   const before = fingerprint(path);
   const text = await runSkerry(['store', 'inspect', path]);
   t.equal(text.code, exitCodes.failure);
-  t.match(text.stdout.toString(), /damage: segment 1 at \d+, affects shard 1\n/);
+  t.match(text.stdout.toString(), /corruption: segment 1 at \d+, affects shard 1\n/);
   t.match(text.stdout.toString(), /cannot vote or lead until restored from other replicas: shard 1\n/);
   t.equal(fingerprint(path), before);
 });

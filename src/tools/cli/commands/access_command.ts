@@ -1,4 +1,5 @@
 import { type Command } from 'commander';
+import { plural } from '../../../base/plural.js';
 import { adminCommand, duration, noun, wholeNumber } from '../command_context.js';
 import { grantsOf, formatGrant } from '../grant_text.js';
 import { message, print, printRows } from '../output.js';
@@ -11,9 +12,8 @@ async function reportChange(
   const { storesBehind } = await change;
   message(done);
   if (storesBehind.length === 0) return;
-  message(
-    `stores ${storesBehind.join(', ')} cannot be reached and will enforce the previous rules until they reconnect`,
-  );
+  const stores = `${storesBehind.length === 1 ? 'store' : 'stores'} ${storesBehind.join(', ')}`;
+  message(`${stores} cannot be reached and will enforce the previous rules until reconnected`);
 }
 
 /** `skerry access` controls whether the cluster requires authentication. */
@@ -65,7 +65,7 @@ export function roleCommand(): Command {
       const keyspaces = await admin.listKeyspaces();
       const grants = texts.flatMap((text) => grantsOf(text, keyspaces));
       const change = admin.changeAccess({ $case: 'putRole', value: { name, grants } });
-      await reportChange(change, `role ${name} has ${texts.length} grants`);
+      await reportChange(change, `role ${name} has ${plural(texts.length, 'grant')}`);
     });
   const remove = adminCommand('delete')
     .description('delete a role that no user has')
@@ -98,7 +98,7 @@ export function userCommand(): Command {
     .argument('<user>')
     .argument('[roles...]')
     .run(async (admin, name: string, roles: string[]) => {
-      const has = roles.length === 0 ? 'no roles' : `the roles ${roles.join(', ')}`;
+      const has = roles.length === 0 ? 'no roles' : `the ${roles.length === 1 ? 'role' : 'roles'} ${roles.join(', ')}`;
       await reportChange(admin.setUser(name, roles), `user ${name} has ${has}`);
     });
   const remove = adminCommand('delete')

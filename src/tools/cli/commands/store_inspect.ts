@@ -49,7 +49,7 @@ const shardColumns: readonly Column<InspectedGroup>[] = [
   { title: 'VOTE', value: (g) => g.hardState?.vote ?? '-' },
   { title: 'COMMIT', value: (g) => g.hardState?.commit ?? '-' },
   { title: 'BYTES', value: (g) => formatSize(g.bytes) },
-  { title: 'STATE', value: (g) => (g.damaged ? 'DAMAGED' : 'ok') },
+  { title: 'STATE', value: (g) => (g.damaged ? 'CORRUPT' : 'ok') },
 ];
 
 /** A command as one line of text. */
@@ -140,13 +140,13 @@ function describeCorruption({ identityGood, tail, losses, damagedStretches, miss
   if (tail?.state === 'open') lines.push('the store did not close its log: it was killed, or the power failed');
   for (const { segment, offset, groupIds } of losses) {
     lines.push(
-      `damage: segment ${segment} at ${offset}, affects ${groupIds === null ? 'all shards' : shards(groupIds)}`,
+      `corruption: segment ${segment} at ${offset}, affects ${groupIds === null ? 'all shards' : shards(groupIds)}`,
     );
   }
-  if (damagedStretches > losses.length) lines.push(`damage: ${damagedStretches - losses.length} more corrupt regions`);
+  if (damagedStretches > losses.length) lines.push(`corruption: ${damagedStretches - losses.length} more regions`);
   const lost = groups.filter((g) => g.damaged).map((g) => g.groupId);
   if (lost.length > 0) lines.push(`cannot vote or lead until restored from other replicas: ${shards(lost)}`);
-  return lines.length === 0 ? ['no damage found'] : lines;
+  return lines.length === 0 ? ['no corruption found'] : lines;
 }
 
 function shards(ids: readonly number[]): string {
@@ -242,7 +242,7 @@ export function storeInspectCommand(): Command {
     .argument('<directory>', 'data directory of the stopped store')
     .option('--shard <id>', 'only this shard', wholeNumber(1))
     .option('--entries', "show the shard's log entries")
-    .addHelpText('after', '\nExit code 1: shards are damaged, or the log cannot be opened; 6: the store is running.')
+    .addHelpText('after', '\nExit code 1: shards are corrupt, or the log cannot be opened; 6: the store is running.')
     .action(async (path: string, flags: InspectFlags) => {
       try {
         await inspect(path, flags);

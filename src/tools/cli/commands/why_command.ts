@@ -8,7 +8,7 @@ const columns: readonly Column<Decision>[] = [
   { title: 'BY', value: (d) => d.by },
   { title: 'WANTS', value: (d) => (d.wants === '' ? 'nothing' : d.wants) },
   { title: 'HELD BACK BY', value: (d) => (d.heldBy === '' ? '-' : d.detail) },
-  { title: 'LOOKS AGAIN', value: (d) => `within ${(d.looksAgainMs / 1000).toFixed(1)} s` },
+  { title: 'NEXT CHECK', value: (d) => `within ${(d.looksAgainMs / 1000).toFixed(1)} s` },
 ];
 
 export function whyCommand(noun: string, explain: (admin: AdminClient, id: number) => Promise<Decision[]>): Command {
