@@ -48,6 +48,19 @@ export function wholeNumber(min: number, max = Infinity): (text: string) => numb
   };
 }
 
+/** Like wholeNumber(), for a number of milliseconds that may also have a unit, as in 250ms, 5s or 2h. */
+export function milliseconds(min: number, max = Infinity): (text: string) => number {
+  return (text) => {
+    const [, count, unit] = /^(\d+)(ms|s)?$/.exec(text) ?? [];
+    const value = count === undefined ? parseDuration(text) : Number(count) * (unit === 's' ? 1000 : 1);
+    if (value === null || !Number.isSafeInteger(value) || value < min) {
+      throw new InvalidArgumentError(`It must be a whole number of at least ${min} (ms), or a time such as 5s or 2h.`);
+    }
+    if (value > max) throw new InvalidArgumentError(`It must be at most ${max} ms.`);
+    return value;
+  };
+}
+
 /** Parses a duration such as 90d into milliseconds. */
 export function duration(text: string): number {
   const durationMs = parseDuration(text);
@@ -82,7 +95,7 @@ export function addCommonOptions(program: Command): Command {
     )
     .addOption(new Option('--tls', 'connect with TLS, using --tls-ca or the CAs that Node.js trusts').env('SKERRY_TLS'))
     .addOption(new Option('--output <format>', 'how to print results').choices(['table', 'json']).default('table'))
-    .option('--timeout <ms>', 'timeout of one operation', wholeNumber(1), 10_000);
+    .option('--timeout <ms>', 'timeout of one operation', milliseconds(1), 10_000);
 }
 
 export function keyspaceOption(): Option {

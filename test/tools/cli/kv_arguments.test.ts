@@ -3,7 +3,7 @@ import { resolveValue, type ValueFlags } from '../../../src/tools/cli/commands/k
 import { resolveKey } from '../../../src/tools/cli/key_arguments.js';
 import { formatStoredValue } from '../../../src/tools/cli/value_codecs.js';
 import { must } from '../../../src/base/assert.js';
-import { type Codec, codecs } from '../../../src/client/index.js';
+import { type Codec, codecs, SkerryError } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { startCluster } from '../../../src/testing/index.js';
 
@@ -83,4 +83,12 @@ t.test('an existing string key that looks like a tuple keeps its meaning', async
   await kv.set(['user', 7], 1);
   await t.rejects(resolveKey(raw, text, {}), /write text\(".+"\) or tuple\("user",7\)/);
   t.strictSame(await resolveKey(raw, 'tuple("user",7)', {}), tuple);
+});
+
+t.test('a user who may not read the entry is warned that its codec is not kept', async (t) => {
+  t.capture(raw, 'getEntry', () => Promise.reject(new SkerryError('PERMISSION_DENIED', 'no grant')));
+  const written = t.capture(process.stderr, 'write', () => true);
+  t.strictSame(await set('false'), Buffer.from('false'));
+  t.equal(await set('false', { json: true }), false);
+  t.match(written.args().join(), /^warning: you may not read k, .* pass --codec\n$/);
 });

@@ -20,7 +20,7 @@ t.test('invalid arguments exit with the usage code, explain the problem, and pri
     [['kv', 'get', 'a', '--placement', here, '--timeout', '0'], /whole number of at least 1/],
     [['kv', 'scan', '--limit', 'many', '--placement', here], /whole number of at least 1/],
     [['kv', 'get', '!', '--base64', '--placement', here], /placement|base64/],
-    [['kv', 'get', 'a', '--max-staleness', '5s'], /whole number of at least 0/],
+    [['kv', 'get', 'a', '--max-staleness', '5x'], /whole number of at least 0/],
     [['kv', 'count', '--locality', 'a'], /labels such as region=eu,zone=a/],
     [['shard', 'list', '--output', 'yaml'], /Allowed choices are table, json/],
     [['shard', 'move-replica', '4', '--from', '1', '--placement', here], /required option '--to <id>'/],

@@ -17,7 +17,7 @@ import {
   readBackupReport,
 } from '../../../model/backup_report.js';
 import { plural } from '../../../base/plural.js';
-import { wholeNumber, withCluster, withMeta } from '../command_context.js';
+import { milliseconds, wholeNumber, withCluster, withMeta } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { backupParallelDefault } from '../limits.js';
 import { formatSize, message, printRows, ProgressBar } from '../output.js';
@@ -179,7 +179,7 @@ export function createCommand(): Command {
     .option(
       '--archive-interval <ms>',
       `with --continuous: how often to archive (default: ${archiveIntervalMsDefault})`,
-      wholeNumber(archiveIntervalMsMin),
+      milliseconds(archiveIntervalMsMin),
     )
     .addOption(new Option('--sse <algorithm>', 'server-side encryption in S3').choices(serverSideEncryptions))
     .option('--sse-kms-key-id <key>', 'KMS key for server-side encryption; implies --sse aws:kms')

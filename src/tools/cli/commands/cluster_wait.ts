@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { plural } from '../../../base/plural.js';
 import type { AdminClient } from '../../../client/index.js';
 import { StoreState } from '../../../net/gen/skerry/v1/meta.js';
-import { adminCommand, wholeNumber } from '../command_context.js';
+import { adminCommand, milliseconds } from '../command_context.js';
 import { chooseExitCode, CommandError, describeError, exitCodes } from '../command_errors.js';
 import { memberLagEntriesMax, replicationPollMs, replicationStablePolls, replicationWaitMsDefault } from '../limits.js';
 import { message, print } from '../output.js';
@@ -88,7 +88,7 @@ export function waitCommand(): Command {
     .option(
       '--within <ms>',
       `give up with exit code ${exitCodes.unavailable}`,
-      wholeNumber(0),
+      milliseconds(0),
       replicationWaitMsDefault,
     )
     .option(

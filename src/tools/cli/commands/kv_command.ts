@@ -8,7 +8,7 @@ import { codecs, type KeyChange, type UserKeyRange, type SkerryClient, SkerryErr
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import { bytesToJson, entryToJson } from '../byte_text.js';
-import { type ClientCommand, keysCommand, noun, wholeNumber, withClient } from '../command_context.js';
+import { type ClientCommand, keysCommand, noun, milliseconds, wholeNumber, withClient } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { changesCommand } from './kv_changes.js';
 import { type ConditionFlags, withConditions, writeIf } from './kv_conditions.js';
@@ -142,7 +142,7 @@ interface WriteFlags extends SyntaxFlags, ConditionFlags {
 }
 
 function ttlOption(): Option {
-  return new Option('--ttl <ms>', 'time to live in milliseconds').argParser(wholeNumber(1));
+  return new Option('--ttl <ms>', 'time to live in milliseconds').argParser(milliseconds(1));
 }
 
 function parseExpiry({ ttl }: WriteFlags): { readonly expireInMs?: number } {

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { ConsistencyName, Locality, ReadOptions } from '../../../client/index.js';
-import { wholeNumber } from '../command_context.js';
+import { milliseconds } from '../command_context.js';
 
 export interface ReadFlags {
   readonly consistency: ConsistencyName;
@@ -17,7 +17,7 @@ export function withReadOptions<C extends Command>(command: C): C {
     )
     .addOption(
       new Option('--max-staleness <ms>', 'read from the nearest replica that has all writes older than this')
-        .argParser(wholeNumber(0))
+        .argParser(milliseconds(0))
         .implies({ consistency: 'stale' }),
     )
     .addOption(

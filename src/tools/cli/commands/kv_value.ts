@@ -76,8 +76,9 @@ async function readCurrent(client: SkerryClient, key: Buffer): Promise<TaggedVal
     const entry = await client.getEntry(key);
     return entry === null ? null : { value: entry.value, tag: entry.tag };
   } catch (error) {
-    if (error instanceof SkerryError && error.code === 'PERMISSION_DENIED') return null;
-    throw error;
+    if (!(error instanceof SkerryError) || error.code !== 'PERMISSION_DENIED') throw error;
+    message(`warning: you may not read ${formatKey(key)}, so its codec is not kept; to choose one, pass --codec`);
+    return null;
   }
 }
 

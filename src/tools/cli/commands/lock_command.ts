@@ -6,7 +6,7 @@ import {
   commonOptions,
   buildEnvironment,
   keyspaceOption,
-  wholeNumber,
+  milliseconds,
   withKv,
 } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
@@ -41,7 +41,7 @@ export function lockCommand(): Command {
     .argument('<name>')
     .argument('<command...>', 'command to run; skerry exits with its exit code')
     .addOption(keyspaceOption())
-    .option('--ttl <ms>', 'time after which the lock expires if its holder crashes', wholeNumber(1), 15_000)
+    .option('--ttl <ms>', 'time after which the lock expires if its holder crashes', milliseconds(1), 15_000)
     .option('--no-wait', `exit with code ${exitCodes.conflict} if the lock is held`)
     .run(async (kv, name: string, line: readonly string[], flags: LockFlags, command: Command) => {
       process.exitCode = await run(kv, name, line, flags, command);
