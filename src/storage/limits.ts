@@ -216,3 +216,11 @@ assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames
 assert(readerThreadsMax - readerScansMax > 0, 'scans leave reader threads for gets');
 assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
 assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');
+
+/**
+ * The seeks with which a rebuild searches for intact rows between corrupt blocks. Each block takes up to a
+ * few thousand. Above this limit, the remaining gaps are dropped, so that the rebuild ends soon.
+ */
+export const rebuildProbesMax = 65_536;
+/** How many bytes such a seek adds to the common prefix of a gap. It covers a row's kind, ids and token. */
+export const rebuildProbeBytesMax = 16;

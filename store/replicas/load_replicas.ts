@@ -7,11 +7,10 @@ import {
   locksRange,
   replicaKey,
   replicaRange,
-  type RowRange,
   sessionRange,
   readShardId,
 } from '../../src/storage/keys.js';
-import type { LostRows } from '../../src/storage/rocksdb/rebuild.js';
+import { isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
 import { type ReplicaRecord, ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import { openStagedSnapshot, StagedFileError } from '../../src/consensus/host/snapshots/staging.js';
@@ -110,10 +109,6 @@ async function markLostReplicas(
   }
   await engine.write(batch);
   await engine.sync();
-}
-
-function isLost({ start, end }: RowRange, lost: LostRows): boolean {
-  return Buffer.compare(start, lost.end) < 0 && Buffer.compare(lost.start, end) < 0;
 }
 
 function selectLocks({ keyspaceId, startKey, endKey }: Shard, locks: readonly Row[]): readonly Row[] {

@@ -2,7 +2,11 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { basename, join } from 'node:path';
 import t from 'tap';
-import { markCorrupt, rebuildIfCorrupt } from '../../src/storage/rocksdb/rebuild.js';
+import { must } from '../../src/base/assert.js';
+import { dataKey } from '../../src/storage/keys.js';
+import { keyAfter } from '../../src/model/encoded_key.js';
+import { copyReadableRows } from '../../src/storage/rocksdb/readable_rows.js';
+import { isLost, markCorrupt, readLostRows, rebuildIfCorrupt } from '../../src/storage/rocksdb/rebuild.js';
 import { loadTestedBinding } from './tested_binding.js';
 
 t.test('the record of lost rows, and its name, are synced before the new database replaces the old one', async (t) => {
@@ -32,4 +36,51 @@ t.test('the record of lost rows, and its name, are synced before the new databas
   });
   await rebuildIfCorrupt(path, (at) => binding.open({ path: at }));
   t.strictSame(events.slice(0, 3), ['sync LOST', 'sync engine.new', 'rename engine']);
+  const earlier = { start: Buffer.from('a'), end: Buffer.from('b') };
+  t.strictSame(readLostRows(path), { ...earlier, parts: [earlier] }, 'the record of an earlier release is kept');
+});
+
+t.test('a rebuild keeps the rows between corrupt places', async (t) => {
+  const path = join(t.testdir({ engine: {} }), 'engine');
+  const { binding } = await loadTestedBinding();
+  const open = (at: string) => binding.open({ path: at, compression: false });
+  const keys = Array.from({ length: 3_000 }, (_, i) => dataKey(1 + (i % 2), Buffer.from(`key${i}`)));
+  let db = await open(path);
+  const batch = db.newBatch();
+  for (const key of keys) batch.put(key, Buffer.alloc(1_000, key));
+  batch.write(true);
+  await db.close();
+  // Opening again moves the rows from the log to a table file.
+  await (await open(path)).close();
+  const table = join(
+    path,
+    must(
+      fs.readdirSync(path).find((name) => name.endsWith('.sst')),
+      'a table file',
+    ),
+  );
+  const content = fs.readFileSync(table);
+  for (const share of [0.1, 0.3, 0.8]) content.write('corruption', Math.floor(share * content.length));
+  fs.writeFileSync(table, content);
+
+  const [from, to] = [await open(path), await open(`${path}.limited`)];
+  const withoutProbes = copyReadableRows(from, to, 0);
+  for (const one of [from, to]) await one.close();
+  markCorrupt(path);
+  await rebuildIfCorrupt(path, open);
+
+  db = await open(path);
+  const missing = keys.filter((key) => db.getMany([key])[0]?.equals(Buffer.alloc(1_000, key)) !== true);
+  await db.close();
+  t.ok(missing.length > 0 && missing.length < 60, `${missing.length} rows are lost`);
+  const lost = must(readLostRows(path), 'a record');
+  t.strictSame(
+    keys.filter((key) => isLost({ start: key, end: keyAfter(key) }, lost)),
+    missing,
+    'exactly those are recorded',
+  );
+  const coversLost = withoutProbes.map(
+    ({ start, end }) => start.compare(lost.start) <= 0 && end.compare(lost.end) >= 0,
+  );
+  t.strictSame(coversLost, [true], 'above the limit, the whole gap is reported');
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
 import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
+import { dataRange } from '../../src/storage/keys.js';
 import { assertMatch } from '../support/assertions.js';
 import { set, swap } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
@@ -95,5 +96,17 @@ t.test('corruption found while choosing a split key quarantines the replica with
   t.strictSame(fatals, []);
   t.equal(world.placement.failures.get(commandId), 'failedPrecondition');
   t.strictSame(world.quarantinedOn(leader), [10 + leader]);
+  await world.close();
+});
+
+t.test('a replica between two ranges of lost rows keeps serving', async (t) => {
+  const world = await twoShards();
+  await world.clock.advance(2_000);
+  await world.stopStore(3);
+  const [a, b] = [Buffer.from('a'), Buffer.from('b')];
+  const [first, last] = [dataRange(1, a, b), dataRange(2, a, b)];
+  await world.startStore(3, { start: first.start, end: last.end, parts: [first, last] });
+  t.strictSame(world.quarantinedOn(3), [13]);
+  t.strictSame(await world.get(3, 'n', { ...stale, shardId: 2 }), { value: '2' });
   await world.close();
 });

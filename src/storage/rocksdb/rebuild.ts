@@ -1,10 +1,9 @@
 import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { type Database, toErrorCode } from './rocksdb_binding.js';
+import { copyReadableRows } from './readable_rows.js';
+import type { Database } from './rocksdb_binding.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
-import { mergedBatchBytesMax } from '../limits.js';
-import { afterAllKeys, type RowRange } from '../keys.js';
-import { keyAfter } from '../../model/encoded_key.js';
+import type { RowRange } from '../keys.js';
 
 /**
  * Rebuilds a corrupt database. RocksDB cannot drop a corrupt table file. Other rows remain readable, but the
@@ -12,20 +11,22 @@ import { keyAfter } from '../../model/encoded_key.js';
  * detects corruption therefore creates a marker file, and the next start copies all readable rows to a new
  * database:
  *
- *   DIRECTORY ──copy forwards from the first row and backwards from the last, up to the corruption──▶ .new
+ *   DIRECTORY ──copy the readable rows (readable_rows.ts)──▶ DIRECTORY.new
  *   DIRECTORY ──▶ DIRECTORY.old, DIRECTORY.new ──▶ DIRECTORY, remove DIRECTORY.old
  *
  * If there is no space for a second database, the store runs on the corrupt one for as long as it can.
  *
- * The rows in between are lost. Their range is recorded in a file until the store has ensured that no replica
+ * The other rows are lost. Their ranges are recorded in a file until the store has ensured that no replica
  * keeps running without them. A crash at any point leaves either the old or the new database intact.
  */
 const markerName = 'DAMAGED';
 const lostName = 'LOST';
-const lowestKey = Buffer.from([0]);
 
-/** The range [start, end) of lost rows. */
-export type LostRows = RowRange;
+/** The range [start, end) that covers all lost rows. */
+export interface LostRows extends RowRange {
+  /** The ranges within it that lost rows. By default, all of it did. */
+  readonly parts?: readonly RowRange[];
+}
 
 /** Makes the next start rebuild the database. */
 export function markCorrupt(directory: string): void {
@@ -36,8 +37,16 @@ export function markCorrupt(directory: string): void {
 export function readLostRows(directory: string): LostRows | null {
   const path = `${directory}/${lostName}`;
   if (!existsSync(path)) return null;
-  const [start = '', end = ''] = readFileSync(path, 'utf8').split('\n');
-  return { start: Buffer.from(start, 'hex'), end: Buffer.from(end, 'hex') };
+  const lines = readFileSync(path, 'utf8').split('\n');
+  const bound = (at: number): Buffer => Buffer.from(lines[at] ?? '', 'hex');
+  const parts: RowRange[] = [];
+  for (let at = 2; at + 1 < lines.length; at += 2) parts.push({ start: bound(at), end: bound(at + 1) });
+  return { start: bound(0), end: bound(1), ...(parts.length === 0 ? {} : { parts }) };
+}
+
+/** Whether a range may have lost rows. */
+export function isLost({ start, end }: RowRange, lost: LostRows): boolean {
+  return (lost.parts ?? [lost]).some((part) => start.compare(part.end) < 0 && part.start.compare(end) < 0);
 }
 
 export function forgetLostRows(directory: string): void {
@@ -58,13 +67,11 @@ export async function rebuildIfCorrupt(
   if (!existsSync(`${directory}/${markerName}`) || getFreeBytes(directory) < directoryBytes(directory)) return;
   const from = await open(directory);
   const to = await open(fresh);
-  const start = copyRows(from, to, lowestKey, false);
-  // `start` is null if the corruption did not reappear, in which case all rows were copied.
-  const end = start === null ? null : copyRows(from, to, start, true);
+  const unreadable = copyReadableRows(from, to);
   for (const db of [from, to]) await db.close();
-  // Keep the range from an earlier rebuild if forgetLostRows() has not cleared it.
+  // Keep the ranges from an earlier rebuild if forgetLostRows() has not cleared them.
   const before = readLostRows(directory);
-  const lost = [before, start === null || end === null ? null : { start, end }].filter((range) => range !== null);
+  const lost = [...(before === null ? [] : (before.parts ?? [before])), ...unreadable];
   if (lost.length > 0) {
     writeFileSync(`${fresh}/${lostName}`, encodeLostRows(lost));
     syncPath(`${fresh}/${lostName}`);
@@ -77,40 +84,14 @@ export async function rebuildIfCorrupt(
   rmSync(old, { recursive: true });
 }
 
-/** Encodes the smallest range that covers all of the given ranges. */
-function encodeLostRows(ranges: readonly LostRows[]): string {
-  const starts = ranges.map(({ start }) => start).sort((a, b) => Buffer.compare(a, b));
-  const ends = ranges.map(({ end }) => end).sort((a, b) => Buffer.compare(a, b));
-  return `${starts[0]?.toString('hex') ?? ''}\n${ends.at(-1)?.toString('hex') ?? ''}`;
-}
-
 /**
- * Copies rows from `start` forwards, or backwards down to it. Returns where corruption stopped it, or null.
+ * Writes one bound per line. The range that covers all others comes first, because releases up to 0.2.0 read
+ * and write only that one.
  */
-function copyRows(from: Database, to: Database, start: Buffer, reverse: boolean): Buffer | null {
-  const batch = to.newBatch();
-  let bytes = 0;
-  let edge = reverse ? afterAllKeys : start;
-  const cursor = from.openCursor({ start, end: afterAllKeys, reverse, values: true, stepBytes: mergedBatchBytesMax });
-  try {
-    for (;;) {
-      // Read one row at a time, because a call that hits corruption returns none of its rows.
-      const [key, value] = cursor.read(1).rows;
-      if (key === undefined || value === undefined) return null;
-      edge = reverse ? key : keyAfter(key);
-      batch.put(key, value);
-      bytes += key.length + value.length;
-      if (bytes < mergedBatchBytesMax) continue;
-      batch.write(false);
-      bytes = 0;
-    }
-  } catch (error) {
-    if (toErrorCode(error) !== 'corruption') throw error;
-    return edge;
-  } finally {
-    cursor.close();
-    batch.write(true);
-  }
+function encodeLostRows(ranges: readonly RowRange[]): string {
+  const bounds = ranges.flatMap(({ start, end }) => [start.toString('hex'), end.toString('hex')]);
+  const sorted = [...bounds].sort();
+  return [sorted[0], sorted.at(-1), ...bounds].join('\n');
 }
 
 function syncPath(path: string): void {

@@ -1,0 +1,92 @@
+import { keyAfter } from '../../model/encoded_key.js';
+import { afterAllKeys, type RowRange } from '../keys.js';
+import { mergedBatchBytesMax, rebuildProbeBytesMax, rebuildProbesMax } from '../limits.js';
+import { type Database, toErrorCode } from './rocksdb_binding.js';
+
+/**
+ * Copies the readable rows of a corrupt database, and returns the ranges that it could not read.
+ *
+ * A cursor cannot pass a corrupt block, so a range is copied forwards from its start and backwards from its
+ * end. The gap that remains may have intact rows between several corrupt blocks. The bindings do not reveal
+ * where a block ends, so such a row is found by probing, and the ranges on both sides are copied in the same
+ * way. A gap in which no probe succeeds is returned as a whole.
+ */
+export function copyReadableRows(from: Database, to: Database, probesMax = rebuildProbesMax): RowRange[] {
+  let probes = 0;
+  const findReadableKey = (gap: RowRange): Buffer | null => {
+    for (const start of generateProbeKeys(gap)) {
+      if (++probes > probesMax) break;
+      const key = readFirstKey(from, { start, end: gap.end });
+      if (key !== null) return key;
+    }
+    return null;
+  };
+  const unreadable: RowRange[] = [];
+  // The loop also visits the ranges that it appends, so the widest gaps get their probes first.
+  const ranges: RowRange[] = [{ start: Buffer.from([0]), end: afterAllKeys }];
+  for (const range of ranges) {
+    const start = copyRows(from, to, range, false);
+    if (start === null) continue;
+    const end = copyRows(from, to, { start, end: range.end }, true);
+    if (end === null) continue;
+    const key = findReadableKey({ start, end });
+    if (key === null) unreadable.push({ start, end });
+    else ranges.push({ start, end: key }, { start: key, end });
+  }
+  return unreadable;
+}
+
+/** Yields the keys inside a range that consist of a prefix of a bound and one more byte, shortest first. */
+function* generateProbeKeys({ start, end }: RowRange): Iterable<Buffer> {
+  let shared = 0;
+  while (shared < start.length && start[shared] === end[shared]) shared++;
+  for (let length = shared; length < shared + rebuildProbeBytesMax; length++) {
+    for (const bound of length === shared ? [start] : [start, end]) {
+      if (length > bound.length) continue;
+      for (let byte = 0; byte <= 0xff; byte++) {
+        const key = Buffer.concat([bound.subarray(0, length), Buffer.of(byte)]);
+        if (start.compare(key) < 0 && key.compare(end) < 0) yield key;
+      }
+    }
+  }
+}
+
+/** Returns null if the range is empty or its first row is corrupt. */
+function readFirstKey(db: Database, range: RowRange): Buffer | null {
+  const cursor = db.openCursor({ ...range, reverse: false, values: true, stepBytes: mergedBatchBytesMax });
+  try {
+    return cursor.read(1).rows[0] ?? null;
+  } catch (error) {
+    if (toErrorCode(error) !== 'corruption') throw error;
+    return null;
+  } finally {
+    cursor.close();
+  }
+}
+
+/** Copies a range in one direction. Returns where corruption stopped it, or null. */
+function copyRows(from: Database, to: Database, range: RowRange, reverse: boolean): Buffer | null {
+  const batch = to.newBatch();
+  let bytes = 0;
+  let edge = reverse ? range.end : range.start;
+  const cursor = from.openCursor({ ...range, reverse, values: true, stepBytes: mergedBatchBytesMax });
+  try {
+    for (;;) {
+      // Read one row at a time, because a call that hits corruption returns none of its rows.
+      const [key, value] = cursor.read(1).rows;
+      if (key === undefined || value === undefined) return null;
+      edge = reverse ? key : keyAfter(key);
+      batch.put(key, value);
+      bytes += key.length + value.length;
+      if (bytes < mergedBatchBytesMax) continue;
+      batch.write(false);
+      bytes = 0;
+    }
+  } catch (error) {
+    if (toErrorCode(error) !== 'corruption') throw error;
+    return edge;
+  } finally {
+    cursor.close();
+    batch.write(true);
+  }
+}
