@@ -7,6 +7,7 @@ import { type Runtime, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import type { Engine } from '../src/storage/engine.js';
 import { openEngine, selectBinding } from '../src/storage/open_engine.js';
+import { readLostRows } from '../src/storage/rocksdb/rebuild.js';
 import { AccessService } from '../src/net/gen/skerry/v1/access.js';
 import { AdminService } from '../src/net/gen/skerry/v1/admin.js';
 import { DashboardService } from '../src/net/gen/skerry/v1/dashboard.js';
@@ -29,6 +30,7 @@ import type { MemberDirectory, MemberIdentity } from './group/member_directory.j
 import {
   MemberDirectoryError,
   loadIdentity,
+  lostRowsError,
   prepareDataDirectory,
   saveIdentity,
   supersededError,
@@ -151,6 +153,7 @@ export class PlacementServer {
     const transportId = identity.transportId ?? transportClusterId(members);
     const sizes = { cacheBytes: engineCacheBytes, writeBufferBytes: engineWriteBufferBytes };
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
+    if (readLostRows(directory.enginePath) !== null) throw lostRowsError(config.dataDir, memberId);
     const disk = new NodeDisk();
     const logOptions = { disk, directory: directory.logPath, runtime, logger, onFatal: fatal };
     const log = await openRaftLog({ ...logOptions, segmentBytes: logSegmentBytes });

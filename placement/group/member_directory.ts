@@ -167,3 +167,12 @@ export async function saveIdentity(directory: string, identity: MemberIdentity):
   await handle.sync();
   await handle.close();
 }
+
+/** A member with an incomplete state could become the leader, and serve that state or send it to others. */
+export function lostRowsError(dataDir: string, memberId: number): MemberDirectoryError {
+  return new MemberDirectoryError(
+    `the engine in ${dataDir} lost rows to corruption. Run skerry placement member remove ${memberId}, ` +
+      'then member add HOST:PORT, and start it with --join and an empty directory. ' +
+      'If no majority of the members remains, see skerry recover placement',
+  );
+}

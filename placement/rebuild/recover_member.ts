@@ -6,6 +6,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { loadServerTls, requireName } from '../../src/server/tls_settings.js';
 import { EngineError } from '../../src/storage/engine.js';
 import { openEngine, selectBinding } from '../../src/storage/open_engine.js';
+import { readLostRows } from '../../src/storage/rocksdb/rebuild.js';
 import { RaftLogError } from '../../src/consensus/log/log_error.js';
 import { NodeDisk } from '../../src/consensus/log/node_disk.js';
 import { openRaftLog } from '../../src/consensus/log/raft_log.js';
@@ -125,6 +126,7 @@ async function withStorage<T>(
   };
   const engine = await openEngine({ binding, ...sizes, path: enginePath, onFatal }, silentLogger).catch(explain);
   try {
+    if (readLostRows(enginePath) !== null) explain(new EngineError('corruption', 'its engine lost rows'));
     const logOptions = { disk: new NodeDisk(), directory: logPath, runtime, logger: silentLogger, onFatal };
     const log = await openRaftLog({ ...logOptions, segmentBytes: logSegmentBytes }).catch(explain);
     return await use({ engine, log }, selected).finally(() => log.close());
