@@ -33,6 +33,7 @@ import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGe
 import { isBeingRestored } from '../view/backup_reports.js';
 import {
   checkGeneration,
+  checkNotDuplicated,
   checkOwner,
   checkRegistration,
   findForeignStoreError,
@@ -78,6 +79,7 @@ export function placementService(member: PlacementMember): PlacementServer {
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
       checkGeneration(member, request);
       checkRegistration(request);
+      await checkNotDuplicated(member, work, request);
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
       const error = findVersionError(member, storeId, request) ?? findTimingError(member, work, storeId, raftTiming);

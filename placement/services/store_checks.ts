@@ -4,10 +4,12 @@ import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js'
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementRecoveryService } from '../../src/net/gen/skerry/v1/placement_recovery.js';
 import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_port.js';
-import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
+import { addressBytesMax, duplicateCheckMs, labelBytesMax, labelsPerStoreMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
+import { callOnce } from '../members/member_connections.js';
 import { storeRemoved } from '../state/store_table.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { findGenerationError } from './call_guard.js';
@@ -29,6 +31,29 @@ export function checkRegistration(request: RegisterStoreRequest): void {
     if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');
   }
   if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) rejectArgument('labels', 'LABEL_TWICE');
+}
+
+/**
+ * Rejects a store that changes its address while another process with the same directory id runs at the old
+ * one. Only that process's response is proof, because the session of a crashed store can outlive it.
+ */
+export async function checkNotDuplicated(
+  member: PlacementMember,
+  work: LeaderWork,
+  { storeId, address, directoryId }: RegisterStoreRequest,
+): Promise<void> {
+  const recorded = member.state.stores.get(storeId)?.address ?? '';
+  if (recorded === '' || recorded === address) return;
+  const channel = member.options.dialStore(recorded);
+  const method = PlacementRecoveryService.describeStore;
+  const other = (await callOnce(channel, method, { withCatalog: false }, duplicateCheckMs))?.store;
+  if (member.leading !== work) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
+  // The old address may now lead to another store, or still to the caller itself.
+  if (other?.directoryId !== directoryId || other.address === address) return;
+  const message =
+    `store ${storeId} is already running at ${other.address}, so one of the two data directories is a copy: ` +
+    'stop the process on the copy, and start it with an empty directory';
+  rejectPrecondition('DIRECTORY_DUPLICATED', message, [storeId]);
 }
 
 /** A store may register any address, unless another connected store already advertises it. */
