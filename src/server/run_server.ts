@@ -11,6 +11,7 @@ import { EngineError } from '../storage/engine.js';
 import { AddressInUseError, BindError } from '../net/transport/port/host_port.js';
 import { addConfigFlags, readConfigSources } from '../base/config/load_config.js';
 import { packageVersion } from '../base/package_root.js';
+import { startExitWatchdog } from './exit_watchdog.js';
 import { writeReadyFile } from './ready_file.js';
 
 /** The process exits after this time even if graceful shutdown has not finished. */
@@ -89,6 +90,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
       logger?.debug({ err: error }, 'the server could not start');
     }
     if (logger !== null && created?.isDiskStalled?.() === true) killProcess('the disk is stalled', logger);
+    if (logger !== null && serving) startExitWatchdog(logger);
     process.exit(code);
   };
   process.on('uncaughtException', fatal);
@@ -162,6 +164,7 @@ function closeAndExit(server: Server, reason: string, logger: Logger): void {
     (error: unknown) => {
       logger.error({ err: error }, 'graceful shutdown failed');
       killIfStalled();
+      startExitWatchdog(logger);
       process.exit(exitCodes.failure);
     },
   );

@@ -33,6 +33,7 @@ for (const [name, knowledge, signals, logged] of [
   ['early if it knows that its disk is stalled', 'stalled', ['SIGTERM'], 'the disk is stalled'],
   ['on a second signal', 'unaware', ['SIGTERM', 'SIGINT'], 'second request to stop'],
   ['after a fatal error', 'stalled', ['SIGUSR2'], 'as meant.*the disk is stalled'],
+  ['after a fatal error, before it has noticed the stall', 'unaware', ['SIGUSR2'], 'as meant'],
 ] as const) {
   await t.test(`a server with a blocked thread exits ${name}`, async (t) => {
     const server = await start(t, knowledge);
