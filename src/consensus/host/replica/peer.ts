@@ -270,8 +270,23 @@ export class Peer<Result> implements Group<Result>, Replica {
 
   /** Handles a heartbeat or a heartbeat response. */
   deliverHeartbeat(fromHost: number, message: Message, flag: HeartbeatFlag): void {
+    if (!this.stopped && this.#lacksAcknowledgedEntries(message)) {
+      const fields = { groupId: this.groupId, acknowledged: message.commit, lastIndex: this.core.lastIndex };
+      this.#host.logger.error(fields, 'a replica lacks entries that it acknowledged; its directory may be an old copy');
+      this.reportCorruption();
+    }
     if (this.stopped || !this.hibernation.onHeartbeat(message, flag)) return;
     this.#step(fromHost, message);
+  }
+
+  /**
+   * A heartbeat's commit index is capped at what this replica has acknowledged, and committed entries are
+   * never truncated. A shorter log has therefore lost synced entries, which this leader will never resend.
+   * Only a host that can replace the replica acts on that.
+   */
+  #lacksAcknowledgedEntries({ type, term, commit }: Message): boolean {
+    if (type !== MsgType.MsgHeartbeat || commit <= this.core.lastIndex) return false;
+    return term >= this.core.term && this.isInitialized && this.#host.callbacks.dataLost !== undefined;
   }
 
   /** Steps the core. If that produces at most a response, the group does not become dirty. */
