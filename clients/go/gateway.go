@@ -62,7 +62,7 @@ func gatewayError(err error) *Error {
 // attempt avoids the store with the id last. mayBeApplied says whether any attempt had an unknown outcome.
 func (c *Client) failOver(ctx context.Context, last uint64, attempt func(*store, *connection) error) (_ *Error, mayBeApplied bool) {
 	var problem error
-	outdatedStores := 0
+	outdatedStores := map[uint64]bool{}
 	for retries := 0; c.ctx.Err() == nil; retries++ {
 		if ctx.Err() != nil {
 			return interruptedError(ctx, problem), mayBeApplied
@@ -79,8 +79,8 @@ func (c *Client) failOver(ctx context.Context, last uint64, attempt func(*store,
 		mayBeApplied = mayBeApplied || e.MayBeApplied
 		// During an upgrade, another store may already have the service.
 		if e.Details["reason"] == "VERSION_UNSUPPORTED" {
-			outdatedStores++
-			e.Retryable = outdatedStores < count
+			outdatedStores[last] = true
+			e.Retryable = len(outdatedStores) < count
 		}
 		if !e.Retryable {
 			e.MayBeApplied = false

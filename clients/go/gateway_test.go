@@ -134,6 +134,20 @@ func TestStoresWithoutTheGatewayServiceAskForAnUpgrade(t *testing.T) {
 	expect(t, expectError(t, <-result, ErrFailedPrecondition).Details["reason"], "VERSION_UNSUPPORTED")
 }
 
+func TestACallWaitsForTheOnlyUpgradedStore(t *testing.T) {
+	cluster := startFakeCluster(t)
+	client := cluster.connect(Config{})
+	result := start(func() error { _, err := client.Atomic().Delete("a").Commit(t.Context()); return err })
+	for range 2 {
+		receive(t, cluster.calls).end <- gatewayStatus(ErrServerBusy, map[string]string{"retryable": "true"})
+		for range len(cluster.stores) - 1 {
+			receive(t, cluster.calls).end <- status.Error(codes.Unimplemented, "")
+		}
+	}
+	receive(t, cluster.calls).end <- gatewayStatus(ErrQuotaExceeded, nil)
+	expectError(t, <-result, ErrQuotaExceeded)
+}
+
 // grantLock responds to the next acquisition, and returns its call once that has asked for a confirmation.
 func (c *fakeCluster) grantLock(token, wantResumeToken uint64) fakeCall {
 	c.t.Helper()
