@@ -209,14 +209,6 @@ export const cachedRangesMax = 64;
 /** The unsynced batches that the memory engine keeps for crash(). Above it, the oldest counts as durable. */
 export const unsyncedBatchesMax = 10_000;
 
-assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits an engine key');
-assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
-assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
-assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
-assert(readerThreadsMax - readerScansMax > 0, 'scans leave reader threads for gets');
-assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
-assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');
-
 /**
  * The seeks with which a rebuild searches for intact rows between corrupt blocks. Each block takes up to a
  * few thousand. Above this limit, the remaining gaps are dropped, so that the rebuild ends soon.
@@ -224,3 +216,11 @@ assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reu
 export const rebuildProbesMax = 65_536;
 /** How many bytes such a seek adds to the common prefix of a gap. It covers a row's kind, ids and token. */
 export const rebuildProbeBytesMax = 16;
+
+assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits an engine key');
+assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
+assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
+assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
+assert(readerThreadsMax - readerScansMax > 0, 'scans leave reader threads for gets');
+assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
+assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');

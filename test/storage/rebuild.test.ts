@@ -37,7 +37,7 @@ t.test('the record of lost rows, and its name, are synced before the new databas
   await rebuildIfCorrupt(path, (at) => binding.open({ path: at }));
   t.strictSame(events.slice(0, 3), ['sync LOST', 'sync engine.new', 'rename engine']);
   const earlier = { start: Buffer.from('a'), end: Buffer.from('b') };
-  t.strictSame(readLostRows(path), { ...earlier, parts: [earlier] }, 'the record of an earlier release is kept');
+  t.strictSame(readLostRows(path), earlier, 'the record of an earlier release is kept');
 });
 
 t.test('a rebuild keeps the rows between corrupt places', async (t) => {

@@ -1,5 +1,6 @@
 import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { must } from '../../base/assert.js';
 import { copyReadableRows } from './readable_rows.js';
 import type { Database } from './rocksdb_binding.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
@@ -21,6 +22,8 @@ import type { RowRange } from '../keys.js';
  */
 const markerName = 'DAMAGED';
 const lostName = 'LOST';
+/** Narrows the single range in LOST. Releases up to 0.2.0 ignore it, and so replace more replicas. */
+const partsName = 'LOST_PARTS';
 
 /** The range [start, end) that covers all lost rows. */
 export interface LostRows extends RowRange {
@@ -37,11 +40,9 @@ export function markCorrupt(directory: string): void {
 export function readLostRows(directory: string): LostRows | null {
   const path = `${directory}/${lostName}`;
   if (!existsSync(path)) return null;
-  const lines = readFileSync(path, 'utf8').split('\n');
-  const bound = (at: number): Buffer => Buffer.from(lines[at] ?? '', 'hex');
-  const parts: RowRange[] = [];
-  for (let at = 2; at + 1 < lines.length; at += 2) parts.push({ start: bound(at), end: bound(at + 1) });
-  return { start: bound(0), end: bound(1), ...(parts.length === 0 ? {} : { parts }) };
+  const all = must(readRanges(path)[0], 'the range of lost rows');
+  const partsPath = `${directory}/${partsName}`;
+  return existsSync(partsPath) ? { parts: readRanges(partsPath), ...all } : all;
 }
 
 /** Whether a range may have lost rows. */
@@ -50,7 +51,7 @@ export function isLost({ start, end }: RowRange, lost: LostRows): boolean {
 }
 
 export function forgetLostRows(directory: string): void {
-  rmSync(`${directory}/${lostName}`, { force: true });
+  for (const name of [lostName, partsName]) rmSync(`${directory}/${name}`, { force: true });
 }
 
 /** Rebuilds the database if it is marked as corrupt. It must not be open. */
@@ -73,8 +74,8 @@ export async function rebuildIfCorrupt(
   const before = readLostRows(directory);
   const lost = [...(before === null ? [] : (before.parts ?? [before])), ...unreadable];
   if (lost.length > 0) {
-    writeFileSync(`${fresh}/${lostName}`, encodeLostRows(lost));
-    syncPath(`${fresh}/${lostName}`);
+    writeRanges(`${fresh}/${lostName}`, [lost.reduce(cover)]);
+    if (lost.length > 1) writeRanges(`${fresh}/${partsName}`, lost);
     // If the file's name were lost, replicas would keep running without their lost rows.
     syncPath(fresh);
   }
@@ -84,14 +85,23 @@ export async function rebuildIfCorrupt(
   rmSync(old, { recursive: true });
 }
 
-/**
- * Writes one bound per line. The range that covers all others comes first, because releases up to 0.2.0 read
- * and write only that one.
- */
-function encodeLostRows(ranges: readonly RowRange[]): string {
-  const bounds = ranges.flatMap(({ start, end }) => [start.toString('hex'), end.toString('hex')]);
-  const sorted = [...bounds].sort();
-  return [sorted[0], sorted.at(-1), ...bounds].join('\n');
+function cover(a: RowRange, b: RowRange): RowRange {
+  return { start: a.start.compare(b.start) < 0 ? a.start : b.start, end: a.end.compare(b.end) > 0 ? a.end : b.end };
+}
+
+/** Writes one bound per line, in hexadecimal. */
+function writeRanges(path: string, ranges: readonly RowRange[]): void {
+  writeFileSync(path, ranges.map(({ start, end }) => `${start.toString('hex')}\n${end.toString('hex')}`).join('\n'));
+  syncPath(path);
+}
+
+function readRanges(path: string): RowRange[] {
+  const lines = readFileSync(path, 'utf8').split('\n');
+  const bound = (at: number): Buffer => Buffer.from(lines[at] ?? '', 'hex');
+  return Array.from({ length: Math.ceil(lines.length / 2) }, (_, i) => ({
+    start: bound(2 * i),
+    end: bound(2 * i + 1),
+  }));
 }
 
 function syncPath(path: string): void {
