@@ -31,7 +31,12 @@ for (const [kind, shape] of [
     await raw.write({ mutations: [...sets('b', 3), ...sets('y', 3), { type: 'delete', key: 'k1' }] });
     await raw.write({ mutations: [{ type: 'fold', key: 'counter', by: 'sum', operand: 3n }] });
     await raw.write({ mutations: [{ type: 'touch', key: 'expiring', expireInMs: 900_000 }] });
-    await Promise.all([raw.set('{a}new', 'v'), raw.deleteRange({ prefix: '{a}' })]);
+    await pair.with(source, async (client) => {
+      await client.set('{a}old', 'opens the session');
+      // The deletion does not wait for an urgent write, so the two share a frame and a Raft entry.
+      const written = client.writeUrgently({ mutations: [{ type: 'set', key: '{a}new', value: 'v' }] });
+      await Promise.all([written, client.deleteRange({ prefix: '{a}' })]);
+    });
     const revision = await raw.set('{a}2', 'after the range');
     await pair.caughtUp();
     t.strictSame(await pair.entries(standby), await pair.entries(source));
