@@ -267,8 +267,9 @@ export class AdminClient {
     learner?: boolean;
   }): Promise<{ steps: string[]; warnings: string[] }> {
     checkOptionNames(change, replicaChangeNames);
-    const defaults = { addStoreId: 0, removeStoreId: 0, learner: false };
-    const { steps, warnings } = await this.#read(AdminService.planReplicaChange, { ...defaults, ...change });
+    const { shardId, addStoreId = 0, removeStoreId = 0, learner = false } = change;
+    const request = { shardId, addStoreId, removeStoreId, learner };
+    const { steps, warnings } = await this.#read(AdminService.planReplicaChange, request);
     return { steps, warnings };
   }
 
@@ -308,8 +309,8 @@ export class AdminClient {
     filter: Partial<Omit<ListEventsRequest, 'clusterId'>> = {},
   ): Promise<{ events: ClusterEvent[]; more: boolean }> {
     checkOptionNames(filter, eventFilterNames);
-    const defaults = { sinceMs: 0, kind: '', storeId: 0, shardId: 0, limit: 0 };
-    const { events, more } = await this.#read(AdminService.listEvents, { ...defaults, ...filter });
+    const { sinceMs = 0, kind = '', storeId = 0, shardId = 0, limit = 0 } = filter;
+    const { events, more } = await this.#read(AdminService.listEvents, { sinceMs, kind, storeId, shardId, limit });
     return { events, more };
   }
 
@@ -340,7 +341,7 @@ export class AdminClient {
    * is true.
    */
   async drainStore(storeId: number, cancel: boolean | DrainOptions = false, leadersOnly = false): Promise<Store> {
-    const options = cancel instanceof Object ? cancel : { cancel, leadersOnly };
+    const options = typeof cancel === 'object' && Boolean(cancel) ? cancel : { cancel: Boolean(cancel), leadersOnly };
     checkOptionNames(options, drainOptionNames);
     const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
     const { store } = await this.#change(AdminService.drainStore, request);

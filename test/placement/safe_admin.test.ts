@@ -59,6 +59,20 @@ t.test('mistyped labels and arguments are rejected', async (t) => {
   await assertRejects(t, admin.setKeyspacePolicy('default', { voters: 3 } as never), invalid);
   const { state } = await admin.drainStore(spare);
   t.equal((await admin.drainStore(spare, { leadersOnly: true })).state, state, 'the drain continues');
+  // The results of util.parseArgs() have no prototype.
+  const parsed = { __proto__: null, leadersOnly: true };
+  t.equal((await admin.drainStore(spare, parsed)).state, state, 'also if the options have no prototype');
+});
+
+t.test('an option of a dry run or an event filter that is undefined has its default', async (t) => {
+  const { admin } = await setUp(t, 3);
+  await admin.createKeyspace('single', { replicas: 1, wait: true });
+  const shard = must((await shardsOf(admin, 'single'))[0], 'a shard');
+  const change = { shardId: idOf(shard), addStoreId: storesOf(shard).includes(1) ? 2 : 1 };
+  const plan = await admin.planReplicaChange({ ...change, removeStoreId: undefined } as never);
+  t.strictSame(plan, await admin.planReplicaChange(change));
+  const { events } = await admin.listEvents({ storeId: undefined, kind: undefined } as never);
+  t.ok(events.length > 0);
 });
 
 t.test('the only replica of a shard moves without an election timeout', async (t) => {
