@@ -49,14 +49,13 @@ export function wholeNumber(min: number, max = Infinity): (text: string) => numb
 }
 
 /** Like wholeNumber(), for a number of milliseconds that may also have a unit, as in 250ms, 5s or 2h. */
-export function milliseconds(min: number, max = Infinity): (text: string) => number {
+export function milliseconds(min: number): (text: string) => number {
   return (text) => {
     const [, count, unit] = /^(\d+)(ms|s)?$/.exec(text) ?? [];
     const value = count === undefined ? parseDuration(text) : Number(count) * (unit === 's' ? 1000 : 1);
     if (value === null || !Number.isSafeInteger(value) || value < min) {
       throw new InvalidArgumentError(`It must be a whole number of at least ${min} (ms), or a time such as 5s or 2h.`);
     }
-    if (value > max) throw new InvalidArgumentError(`It must be at most ${max} ms.`);
     return value;
   };
 }
