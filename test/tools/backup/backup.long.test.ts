@@ -84,6 +84,11 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
   t.ok(copy.has('key-0-long'));
   const again = await backup('restore', '--from', place, '--keyspace', 'default', '--as', 'copy');
   assertMatch(t, again, { code: exitCodes.conflict, stderr: /ALREADY_EXISTS/ });
+  const exclusions = ['--keyspace', 'default', '--exclude', 'default', '--exclude', 'defualt'];
+  assertMatch(t, await backup('restore', '--from', place, ...exclusions), {
+    code: exitCodes.notFound,
+    stderr: /--exclude defualt matches no keyspace.*no keyspace to restore/s,
+  });
 });
 
 t.test('users and metadata are restored on request', async (t) => {

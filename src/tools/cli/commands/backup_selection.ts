@@ -52,6 +52,13 @@ async function parsePoint(text: string): Promise<{ point: RestorePoint; zone: st
 
 const namesIn = ({ manifest }: NamedManifest): string[] => manifest.keyspaces.map(({ name }) => name);
 
+/** It is only a warning, because a script may exclude a keyspace that only some of its backups have. */
+function warnOfUnknownExclusions(known: readonly string[], { exclude }: SelectionFlags): void {
+  for (const name of exclude.filter((one) => !known.includes(one))) {
+    message(`warning: --exclude ${name} matches no keyspace; the backup has: ${known.join(', ')}`);
+  }
+}
+
 function selectNames(
   available: readonly string[],
   { keyspace, exclude, as, entries }: SelectionFlags,
@@ -87,6 +94,7 @@ async function selectBackup(
     what: describeCandidates(flags),
   });
   if (name === undefined) message(`restoring from backup ${backup.name} of cluster ${backup.manifest.clusterId}`);
+  warnOfUnknownExclusions(namesIn(backup), flags);
   const names = selectNames(namesIn(backup), flags);
   for (const { keyspace, segments, last } of await findWindows(target, [backup])) {
     if (segments.length === 0 || !names.includes(keyspace.name)) continue;
@@ -165,6 +173,7 @@ async function selectPoint(
   const all = namesIn(newest);
   // `latest` must not omit keyspaces after a disaster. Those without an archive are restored as backed up.
   const wantsAll = archived.length === 0 || (point === 'latest' && flags.as === undefined);
+  warnOfUnknownExclusions([...new Set([...all, ...archived])], flags);
   const names = selectNames(wantsAll ? all : present, flags);
   const format = (timeMs: number): string => formatTime(timeMs, zone);
   const plans: RestorePlan[] = [];
