@@ -156,12 +156,13 @@ function callService(
   // Any other value cannot be a token, and is not valid in gRPC metadata.
   const isToken = authorization.length <= 2 * tokenBytesMax && /^[\x20-\x7e]+$/.test(authorization);
   if (isToken) metadata.set(authorizationKey, authorization);
-  const hasCertificate = socket instanceof TLSSocket && socket.authorized;
+  const hasCertificate = socket instanceof TLSSocket && socket.authorized && !socket.destroyed;
+  const authContext = hasCertificate ? { sslPeerCertificate: socket.getPeerCertificate() } : {};
   const call = {
     request,
     metadata,
     getDeadline: () => member.options.runtime.wallMs() + dashboardTimeoutMs,
-    getAuthContext: () => (hasCertificate ? { sslPeerCertificate: socket.getPeerCertificate() } : {}),
+    getAuthContext: () => authContext,
   };
   return new Promise((resolve) => {
     look(call, (failure, response) => {

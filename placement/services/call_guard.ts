@@ -34,11 +34,14 @@ export interface KnownCaller {
   readonly userNumber: number;
   readonly admission: AuthResult;
   readonly author: AccessAuthor;
+  /** The identity of the connection. A call can outlive its connection, which then has no certificate. */
+  readonly peer: Identity;
 }
 
 export function identifyCaller({ access, options }: PlacementMember, call: GuardedCall): KnownCaller {
   const tokenHash = hashCallToken(call.metadata);
-  const credentials = { identity: callerIdentity(call), tokenHash };
+  const peer = getCallIdentity(call);
+  const credentials = { identity: callerIdentity(call, peer), tokenHash };
   const authResult = access.authenticate(credentials, options.runtime.wallMs());
   const { identity } = credentials;
   const token = tokenHash === null ? undefined : access.findToken(tokenHash);
@@ -46,7 +49,7 @@ export function identifyCaller({ access, options }: PlacementMember, call: Guard
   const user = token?.user ?? name;
   const author = { user, tokenId: token?.tokenId ?? 0, isServer: identity.kind === 'server' && tokenHash === null };
   const known = access.rules.users.find((one) => one.name === user);
-  return { userNumber: author.isServer ? serverNumber : (known?.number ?? 0), admission: authResult, author };
+  return { userNumber: author.isServer ? serverNumber : (known?.number ?? 0), admission: authResult, author, peer };
 }
 
 /** Returns the error with which to reject the call, or null if it is authorized. */
@@ -86,12 +89,12 @@ export function auditCall(
   { options }: PlacementMember,
   path: string,
   call: GuardedCall & { readonly request: object },
-  { author }: KnownCaller,
+  { author, peer }: KnownCaller,
   error: TypedError | undefined,
 ): void {
   const requirement = callRequirements.get(path);
   if (options.audit === undefined || requirement === undefined || !auditedRequirements.has(requirement)) return;
-  if (isForwarded(call) && getCallIdentity(call).kind === 'server') return;
+  if (isForwarded(call) && peer.kind === 'server') return;
   options.audit({
     time: new Date(options.runtime.wallMs()).toISOString(),
     user: author.isServer ? 'a server' : author.user,
@@ -103,21 +106,20 @@ export function auditCall(
 }
 
 /** The headers that pass the caller's credentials and generation to the leader in a forwarded call. */
-export function headersFor(call: GuardedCall): Headers {
+export function headersFor(call: GuardedCall, { peer }: KnownCaller): Headers {
   const [authorization] = call.metadata.get(authorizationKey);
   const caller = {
-    [callerKey]: JSON.stringify(getCallIdentity(call)),
+    [callerKey]: JSON.stringify(peer),
     [generationKey]: String(callerGeneration(call)),
   };
   return authorization === undefined ? caller : { ...caller, [authorizationKey]: authorization.toString() };
 }
 
-function callerIdentity(call: GuardedCall): Identity {
-  const identity = getCallIdentity(call);
-  if (identity.kind !== 'server' || !isForwarded(call)) return identity;
+function callerIdentity(call: GuardedCall, peer: Identity): Identity {
+  if (peer.kind !== 'server' || !isForwarded(call)) return peer;
   const [caller] = call.metadata.get(callerKey);
   // A member's own calls are also marked as forwarded, but they name no original caller.
-  return caller === undefined ? identity : parseIdentity(caller.toString());
+  return caller === undefined ? peer : parseIdentity(caller.toString());
 }
 
 function parseIdentity(text: string): Identity {

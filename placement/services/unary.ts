@@ -221,11 +221,12 @@ function createContext(member: PlacementMember, call: UnaryCall<unknown>): Unary
   // A deadline is a time on the wall clock. The remaining time is measured on the monotonic clock.
   const leftMs = Number.isFinite(deadline) ? deadline - runtime.wallMs() : requestTimeoutMsDefault;
   const untilMs = runtime.nowMs() + Math.min(leftMs, requestTimeoutMsMax);
+  const caller = identifyCaller(member, call);
   return {
     member,
-    caller: identifyCaller(member, call),
+    caller,
     metadata: call.metadata,
-    headers: () => headersFor(call),
+    headers: () => headersFor(call, caller),
     remainingMs: () => Math.max(0, untilMs - runtime.nowMs()),
   };
 }

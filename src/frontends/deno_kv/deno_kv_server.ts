@@ -90,10 +90,10 @@ export class DenoKvServer {
   async #handleRequest(exchange: HttpExchange): Promise<void> {
     const { socket, url } = exchange;
     const token = this.#parseToken(exchange);
+    const caller = { identity: getSocketIdentity(socket), tokenHash: hashToken(token) };
     const database = await within(this.#options.runtime, openWaitMs, this.#database);
     if (database === null) throw new HttpError(serviceUnavailable, 'this store is not connected to its cluster yet');
     if (this.#abortController.signal.aborted) throw new HttpError(serviceUnavailable, 'this store is shutting down');
-    const caller = { identity: getSocketIdentity(socket), tokenHash: hashToken(token) };
     const permissions: calls.DatabasePermissions = () =>
       calls.resolvePermissions(this.#options.admit(caller), database.client.keyspaceId);
     permissions();

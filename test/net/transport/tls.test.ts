@@ -344,6 +344,21 @@ t.test('gRPC calls convert the certificate once per connection, and a revocation
   t.equal(await identify(ofStore), expected[1], 'the reload leaves other connections open');
 });
 
+t.test('a closed connection has an empty certificate, because grpc-js cannot handle null', async (t) => {
+  const acceptor = new TlsAcceptor(serverTls().accepting, runtime);
+  t.teardown(() => acceptor.close());
+  const server = createServer().listen(0, '127.0.0.1');
+  t.teardown(() => server.close());
+  await once(server, 'listening');
+  const client = dial(`127.0.0.1:${(server.address() as AddressInfo).port}`, dialler(ada));
+  client.on('error', () => undefined);
+  t.teardown(() => client.destroy());
+  const [accepted] = (await once(server, 'connection')) as [Socket];
+  const socket = await new Promise<TLSSocket>((resolve) => acceptor.accept(accepted, resolve));
+  socket.destroy();
+  t.strictSame(socket.getPeerCertificate(), {});
+});
+
 t.test('one handshake starts per event loop iteration, and connections that wait too long are closed', async (t) => {
   const turns: (() => void)[] = [];
   let nowMs = 0;

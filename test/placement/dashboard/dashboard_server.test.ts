@@ -1,11 +1,21 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { readFileSync } from 'node:fs';
 import { request as httpRequest } from 'node:http';
+import { get } from 'node:https';
+import type { Socket } from 'node:net';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { silentLogger } from '../../../src/base/logger.js';
+import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Overview, StoreList } from '../../../src/model/dashboard_responses.js';
 import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { DashboardService } from '../../../src/net/gen/skerry/v1/dashboard.js';
 import { parseHostPort } from '../../../src/net/transport/port/host_port.js';
+import { loadServerTls } from '../../../src/server/tls_settings.js';
+import { certificatePaths, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { startDashboardServer } from '../../../placement/dashboard/dashboard_server.js';
 import { dashboardService } from '../../../placement/dashboard/dashboard_service.js';
+import { local, type UnaryContext } from '../../../placement/services/unary.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
 
 interface Reply {
@@ -106,4 +116,41 @@ t.test('rejects methods other than GET and HEAD, and paths outside the dashboard
   }
   t.equal((await ask('/api/keys?by=none', bearer(guarded.adminToken))).status, 400);
   t.equal((await ask('/api/shard?shard=999999', bearer(guarded.adminToken))).status, 404);
+});
+
+t.test('a request keeps its identity for the leader after the browser has disconnected', async (t) => {
+  const directory = t.testdir();
+  await writeCertificates({ directory, hosts: ['127.0.0.1'], users: ['ada'], days: 1 });
+  await guarded.user('ada', [Permission.CLUSTER_READ]);
+  const ca = certificatePaths(directory, 'ca').cert;
+  const files = {
+    ca,
+    ...certificatePaths(directory, 'placement'),
+    requireCertificate: true,
+    minVersion: '1.3' as const,
+  };
+  const tls = must(loadServerTls({ tls: files, insecure: false }, 'placement', nodeRuntime(), silentLogger), 'TLS');
+  const contexts: UnaryContext[] = [];
+  const look = local(member, DashboardService.look, (_request, context) => {
+    contexts.push(context);
+    browser.destroy();
+    return new Promise(() => undefined);
+  });
+  const options = { address, tls: tls.accepting, member, memberAddress, assets, handlers: { look } };
+  const secure = await startDashboardServer(options);
+  t.teardown(() => secure.close());
+  const disconnected = new Promise((resolve) => {
+    const onRequest = (event: unknown): void => void (event as { socket: Socket }).socket.once('close', resolve);
+    subscribe('http.server.request.start', onRequest);
+    t.teardown(() => unsubscribe('http.server.request.start', onRequest));
+  });
+  const { cert, key } = certificatePaths(directory, 'user-ada');
+  const credentials = { ca: readFileSync(ca), cert: readFileSync(cert), key: readFileSync(key) };
+  const browser = get(`https://${secure.address}/api/overview`, { ...credentials, agent: false });
+  await Promise.all([disconnected, new Promise((resolve) => browser.once('error', resolve))]);
+  await new Promise(setImmediate);
+  t.strictSame(
+    contexts.map((context) => context.headers()['skerry-caller']),
+    ['{"kind":"user","name":"ada"}'],
+  );
 });

@@ -59,9 +59,10 @@ export function getCallIdentity(call: Pick<ServerUnaryCall<unknown, unknown>, 'g
  */
 function cachePeerCertificate(socket: TLSSocket): void {
   const convert = socket.getPeerCertificate.bind(socket);
-  let certificate: PeerCertificate | undefined;
-  const getPeerCertificate = (withChain = false): PeerCertificate =>
-    withChain ? convert(true) : (certificate ??= convert());
+  let certificate: Partial<PeerCertificate> | undefined;
+  // For a closed connection Node.js returns null, which grpc-js would dereference.
+  const getPeerCertificate = (withChain = false): Partial<PeerCertificate> =>
+    withChain ? convert(true) : (certificate ??= socket.destroyed ? {} : convert());
   Object.assign(socket, { getPeerCertificate });
 }
 
