@@ -43,10 +43,13 @@ export type RpcFailure =
 export class RpcError extends Error {
   override readonly name = 'RpcError';
   readonly failure: RpcFailure;
+  /** Whether the server rejected the connection, for example because of its certificate. */
+  readonly isRejection: boolean;
 
-  constructor(failure: RpcFailure, message: string) {
+  constructor(failure: RpcFailure, message: string, isRejection = false) {
     super(message);
     this.failure = failure;
+    this.isRejection = isRejection;
   }
 }
 // @ts-expect-error Assigning to the class binding keeps the exported declaration a class.

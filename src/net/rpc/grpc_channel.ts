@@ -61,7 +61,8 @@ class GrpcChannel implements RpcChannel {
         message: (message) => (reply = message),
         onStatus: ({ code, message }) => {
           timer.cancel();
-          if (code !== 0) reject(new RpcError(code === unimplemented ? 'unimplemented' : 'failed', message));
+          if (code === unimplemented) reject(new RpcError('unimplemented', message));
+          else if (code !== 0) reject(new RpcError('failed', message, code === unauthenticated));
           else if (reply === null) reject(new RpcError('failed', 'the server sent an empty response'));
           else resolve(reply);
         },
@@ -120,6 +121,7 @@ class GrpcChannel implements RpcChannel {
 
 const unimplemented = 12;
 const unavailable = 14;
+const unauthenticated = 16;
 
 interface CallHandlers<Reply> {
   message(reply: Reply): void;

@@ -1,5 +1,5 @@
 import type { ServerUnaryCall, sendUnaryData } from '@grpc/grpc-js';
-import { Server, ServerCredentials } from '@grpc/grpc-js';
+import { Server, ServerCredentials, status } from '@grpc/grpc-js';
 import type { Test } from 'tap';
 import t from 'tap';
 import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
@@ -27,7 +27,7 @@ const method = PlacementService.allocateIds;
 const request: AllocateIdsRequest = { clusterId: 1, count: 1, session: false };
 const unavailable = failure('no leader here', { $case: 'placementUnavailable', value: { leaderAddress: '' } });
 
-type Answer = (calls: number) => AllocateIdsResponse | 'silence';
+type Answer = (calls: number) => AllocateIdsResponse | 'silence' | Error;
 
 /** Starts a member with a scripted response to AllocateIds. */
 async function member(test: Test, answer: Answer): Promise<{ address: string; calls: () => number }> {
@@ -38,7 +38,8 @@ async function member(test: Test, answer: Answer): Promise<{ address: string; ca
     callback: sendUnaryData<AllocateIdsResponse>,
   ): void => {
     const reply = answer(++calls);
-    if (reply !== 'silence') callback(null, reply);
+    if (reply instanceof Error) callback(reply);
+    else if (reply !== 'silence') callback(null, reply);
   };
   server.addService({ allocateIds: method }, { allocateIds: handle });
   const port = await new Promise<number>((resolve, reject) => {
@@ -270,4 +271,16 @@ t.test('a client with a cluster id skips members of other clusters', async (t) =
   t.equal((await connect()).clusterId, 1);
   t.equal((await connect(2)).clusterId, 2);
   t.equal((await errorOf(connect(3))).code, 'CLUSTER_MISMATCH');
+});
+
+t.test('the reason for a rejected connection is reported although later attempts fail otherwise', async (t) => {
+  const rejection = Object.assign(new Error('this port requires TLS'), { code: status.UNAUTHENTICATED });
+  const rejecting = await member(t, (calls) => (calls === 1 ? rejection : new Error('the connection was closed')));
+  const clock = { ...runtime, nowMs: () => rejecting.calls() * 30_000 };
+  const members = membersOf(t, [rejecting.address], clock);
+  const error = await errorOf(
+    members.call(method, request, { deadlineMs: 90_000, repeatable: true, attemptMs: 30_000 }),
+  );
+  t.strictSame([error.code, rejecting.calls()], ['PLACEMENT_UNAVAILABLE', 3]);
+  t.match(error.message, /this port requires TLS/);
 });

@@ -98,6 +98,8 @@ export class PlacementMembers {
     limits: CallLimits,
   ): Promise<Reply> {
     const reasons = new Map<string, string>();
+    /** A member closes a connection that it has rejected, and that failure must not hide the reason. */
+    const rejections = new Map<string, string>();
     /** In the current round: the error from a member of another cluster, and whether an own one responded. */
     let mismatch: ErrorReply | null = null;
     let hasOwnResponse = false;
@@ -116,7 +118,9 @@ export class PlacementMembers {
         else if (action === 'rotate' || action === 'backOff') hasOwnResponse = true;
         else throw toSkerryError(withKeyspaceName(error, request));
         reasons.set(address, error.message);
+        rejections.delete(address);
       } else {
+        if (outcome.isRejection === true) rejections.set(address, outcome.reason);
         // An attempt with little time left fails for a less useful reason, so keep the earlier reason.
         if (remainingMs >= memberConnectMs || !reasons.has(address)) reasons.set(address, outcome.reason);
         if (outcome.written && !limits.repeatable) {
@@ -132,7 +136,7 @@ export class PlacementMembers {
       await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
     }
     if (this.#closed) throw closedError();
-    throw unavailable(this.addresses, reasons);
+    throw unavailable(this.addresses, new Map([...reasons, ...rejections]));
   }
 
   /** Makes one attempt at the current member. Returns null if it fails or does not know the method. */
@@ -150,7 +154,7 @@ export class PlacementMembers {
     method: RpcMethod<Request, Reply>,
     request: Request,
     timeoutMs: number,
-  ): Promise<{ reply: Reply; reason: ''; written: true } | { reply: null; reason: string; written: boolean }> {
+  ): Promise<{ reply: Reply | null; reason: string; written: boolean; isRejection?: boolean }> {
     const channel = this.#channel(address);
     const unreachable = await channel.connected(Math.min(timeoutMs, memberConnectMs));
     if (unreachable !== null) return { reply: null, reason: unreachable, written: false };
@@ -159,7 +163,12 @@ export class PlacementMembers {
       return { reply, reason: '', written: true };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      return { reply: null, reason: describeRpcError(error, method.path), written: true };
+      return {
+        reply: null,
+        reason: describeRpcError(error, method.path),
+        written: true,
+        isRejection: error.isRejection,
+      };
     }
   }
 
