@@ -17,6 +17,7 @@ const root = 'dist/test';
  * it, because machines differ in speed.
  */
 const cpuSecondsBudget = { quick: 8, long: 90 };
+const summaryCharactersMax = 600;
 
 /** Returns the compiled test files that still have a source. A deleted test leaves its output in dist. */
 function testFiles() {
@@ -73,7 +74,12 @@ for (const { name, cpuSeconds } of results.toSorted((a, b) => b.cpuSeconds - a.c
 }
 const failures = results.flatMap((result) => result.failures);
 for (const skip of results.flatMap((result) => result.skips)) console.log(`SKIPPED: ${skip}`);
-for (const { title } of failures) console.log(`FAILED: ${title}`);
+// The start of the details is repeated, because CI systems often keep only the end of the output.
+for (const { title, details } of failures) {
+  console.log(
+    `FAILED: ${title}: ${details.replace(title, '').replace(/\s+/g, ' ').trim().slice(0, summaryCharactersMax)}`,
+  );
+}
 console.log(`${sum('passed')} passed, ${failures.length} failed`);
 // Unlike process.exit(), this lets a slow pipe receive all output.
 process.exitCode = failures.length === 0 ? 0 : 1;
