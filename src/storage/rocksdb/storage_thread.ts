@@ -2,19 +2,19 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
-import { type IngestedRange, IngestingLoader } from '../accelerator/ingesting_loader.js';
+import type { IngestedRange } from '../accelerator/ingesting_loader.js';
 import { removeAbandonedTables, TableFiles } from '../accelerator/table_files.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
 import { EmptySpans } from '../empty_spans.js';
 import { EngineError, type RangeScan, type RangeSize } from '../engine.js';
-import { getManyKeysMax, openLoadersMax, openViewsMax, slowGetMs, slowSeekMs } from '../limits.js';
+import { getManyKeysMax, openViewsMax, slowGetMs, slowSeekMs } from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
-import { rowLoader, type RowUnpacker } from '../packed_rows.js';
 import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
 import { BatchApplier } from './batch_applier.js';
 import { LiveScans } from './live_scans.js';
 import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
+import { OpenLoaders } from './open_loaders.js';
 import { type GetRequest, PointReads } from './point_reads.js';
 import { type PageFormat, toPageReply } from './reader_jobs.js';
 import { ReaderPool } from './reader_pool.js';
@@ -68,8 +68,7 @@ class Storage {
   readonly #scans: LiveScans;
   readonly #reclaimer: SpaceReclaimer;
   readonly #views = new Map<number, RocksdbView>();
-  readonly #loaders = new Map<number, RowUnpacker | IngestingLoader>();
-  readonly #tables: TableFiles | undefined;
+  readonly #loaders: OpenLoaders;
   #replies: StorageReply[] = [];
   #isSendPlanned = false;
   #isMarkedCorrupt = false;
@@ -98,7 +97,8 @@ class Storage {
     this.#sizeSaver = new SizeSaver(this.#sizes, directory, () => performance.now());
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans);
     this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
-    this.#tables = db.accelerator && new TableFiles(db.accelerator, directory, () => db.compactionState().level0Files);
+    const tables = db.accelerator && new TableFiles(db.accelerator, directory, () => db.compactionState().level0Files);
+    this.#loaders = new OpenLoaders({ tables, put: this.#loadRow, onIngested: this.#noteIngested });
     removeAbandonedTables(directory);
     try {
       this.#applier.redo();
@@ -143,7 +143,10 @@ class Storage {
         this.#readView(id, call.view, (view) => view.pack({ ...call.limits, start, end }));
         return;
       case 'openLoader':
-        this.#read(id, () => this.#openLoader(id, call, buffers));
+        this.#read(id, () => {
+          this.#loaders.open(id, call, buffers);
+          return done;
+        });
         return;
       case 'load':
         this.#handleLoad(id, call.loader, call.parts[0]);
@@ -208,51 +211,26 @@ class Storage {
     this.#applier.put(key, value);
   };
 
-  #openLoader(id: number, call: StorageCall & { readonly kind: 'openLoader' }, bounds: readonly Buffer[]): ReplyBody {
-    if (this.#loaders.size >= openLoadersMax) throw new EngineError('busy', `${openLoadersMax} loaders are open`);
-    const targets = call.targets.map((target, i) => {
-      const [prefix = emptyBuffer, start = emptyBuffer, end = emptyBuffer] = bounds.slice(3 * i);
-      return { ...target, prefix, start, end };
-    });
-    const put = this.#loadRow;
-    const tables = this.#tables;
-    const sorted = targets.find(({ isSorted }) => isSorted);
-    if (tables === undefined || sorted === undefined) this.#loaders.set(id, rowLoader(targets, put));
-    else this.#loaders.set(id, new IngestingLoader(targets, sorted, { tables, put, onIngested: this.#noteIngested }));
-    return done;
-  }
-
   readonly #noteIngested = (range: IngestedRange): void => {
     this.#sizes.noteRange(range.start, range.end, range);
     this.#emptySpans.noteIngested(range);
   };
-
-  #getLoader(loaderId: number): RowUnpacker | IngestingLoader {
-    const loader = this.#loaders.get(loaderId);
-    if (loader === undefined) throw new EngineError('closed', 'the loader is closed');
-    return loader;
-  }
 
   /** Loads a chunk. Its rows share a batch with adjacent writes. */
   #handleLoad(id: number, loaderId: number, { memory, start, end }: MemoryPart): void {
     const chunk = Buffer.from(memory, start, end - start);
     this.#flushReads();
     try {
-      const loader = this.#failure === null ? this.#getLoader(loaderId) : null;
-      if (loader instanceof IngestingLoader) {
-        this.#replyAfterIngestion(
-          id,
-          loaderId,
-          loader.push(chunk).then(() => done),
-        );
+      const ingested = this.#failure === null ? this.#loaders.push(loaderId, chunk)?.then(() => done) : undefined;
+      if (ingested !== undefined) {
+        this.#replyAfterIngestion(id, loaderId, ingested);
         if (this.#applier.full) this.#flushWrites();
         return;
       }
-      loader?.push(chunk);
     } catch (error) {
       if (error instanceof EngineError) {
         // Malformed data closes the loader.
-        this.#loaders.delete(loaderId);
+        this.#loaders.forget(loaderId);
         this.#replyWithError(id, error);
         return;
       }
@@ -263,35 +241,23 @@ class Storage {
   }
 
   #finishLoader(id: number, loaderId: number): ReplyBody | null {
-    const loader = this.#getLoader(loaderId);
-    if (loader instanceof IngestingLoader) {
-      const finished = loader.finish().finally(() => this.#loaders.delete(loaderId));
-      this.#replyAfterIngestion(
-        id,
-        loaderId,
-        finished.then((rows) => ({ numbers: [rows] })),
-      );
-      return null;
-    }
-    this.#loaders.delete(loaderId);
-    return { numbers: [loader.finish()] };
+    const toReply = (rows: number): ReplyBody => ({ numbers: [rows] });
+    const rows = this.#loaders.finish(loaderId);
+    if (typeof rows === 'number') return toReply(rows);
+    this.#replyAfterIngestion(id, loaderId, rows.then(toReply));
+    return null;
   }
 
   #closeLoader(id: number, loaderId: number): void {
-    const loader = this.#loaders.get(loaderId);
-    this.#loaders.delete(loaderId);
-    if (loader instanceof IngestingLoader)
-      this.#replyAsync(
-        id,
-        loader.close().then(() => done),
-      );
-    else this.#reply(id, done);
+    const closed = this.#loaders.close(loaderId)?.then(() => done);
+    if (closed === undefined) this.#reply(id, done);
+    else this.#replyAsync(id, closed);
   }
 
   /** As with other loaders, malformed rows close the loader, and a failed write is fatal for the engine. */
   #replyAfterIngestion(id: number, loaderId: number, body: Promise<ReplyBody>): void {
     const onError = (error: unknown): void => {
-      this.#loaders.delete(loaderId);
+      this.#loaders.forget(loaderId);
       if (error instanceof EngineError) {
         this.#replyWithError(id, error);
         return;
@@ -471,10 +437,7 @@ class Storage {
   async #handleClose(id: number): Promise<void> {
     await this.#readers.close();
     await Promise.all(Array.from(this.#views.values(), (view) => view.close()));
-    // The next start removes a file that cannot be removed now.
-    await Promise.allSettled(
-      [...this.#loaders.values()].filter((l) => l instanceof IngestingLoader).map((l) => l.close()),
-    );
+    await this.#loaders.closeAll();
     if (this.#failure === null) this.#sizeSaver.save();
     await this.#db.close().then(
       () => this.#reply(id, done),
