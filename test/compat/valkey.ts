@@ -13,7 +13,8 @@ import { serveRedis } from '../frontends/redis/support.js';
  *     node dist/test/compat/valkey.js FOLDER [UNIT...] [-- OPTION...]
  *
  * FOLDER has the sources of Valkey; nothing is fetched. It needs tclsh. The options go to the suite, such as
- * `--only NAME`. With `--verbose`, its whole output is shown. docs/redis.md has the results.
+ * `--only NAME`. With `--verbose`, its whole output is shown. The results are in
+ * docs/internals/redis_suites.md.
  */
 const defaultUnits = [
   ...['string', 'incr', 'hash', 'set', 'list', 'list-2', 'list-3', 'zset'].map((type) => `type/${type}`),
@@ -83,7 +84,7 @@ async function runUnit(folder: string, port: number, unit: string, options: read
   if (passed + failed.length === 0 || !isComplete) {
     const cause = isComplete ? 'no test ran' : `tclsh ended early with ${suite.signalCode ?? suite.exitCode}`;
     failed.push(`(${cause}: run the unit again with -- --verbose)`);
-    // Failed tests alone do not fail the run, because docs/redis.md lists known differences.
+    // Failed tests alone do not fail the run, because some differences are known.
     process.exitCode = 1;
   }
   console.log(`${unit}: ${passed} passed, ${failed.length} failed, ${skipped} skipped`);

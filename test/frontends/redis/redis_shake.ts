@@ -11,7 +11,7 @@ import { fillSource, readCopy } from './source_data.js';
 import { startValkey } from './valkey_server.js';
 
 /**
- * Checks the live migration of docs/redis_migration.md. It is not part of CI, which cannot install
+ * Checks the live migration of docs/redis.md. It is not part of CI, which cannot install
  * redis-shake.
  *
  *     node dist/test/frontends/redis/redis_shake.js PATH_TO_REDIS_SHAKE PATH_TO_REDIS_SERVER
