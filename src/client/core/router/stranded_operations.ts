@@ -1,5 +1,5 @@
 import { OpKind } from '../../../net/wire/kv_codec.js';
-import { strandedOperationMs } from '../../limits.js';
+import { leaderSearchOpsMax, strandedOperationMs, strandedOpsPerTick, strandedSharePerTick } from '../../limits.js';
 import { consistencyLinearizable } from './consistency.js';
 import type { Operation } from './operation.js';
 import type { RouterPort } from './router_port.js';
@@ -45,6 +45,11 @@ export class StrandedOperations {
     if (isMovable(operation) && this.#findLeader(operation) === 0) this.#leaderless.add(operation);
   }
 
+  /** Whether so many operations search for leaders that quick retries of this one would only add load. */
+  isInCrowd(operation: Operation): boolean {
+    return this.#leaderless.size > leaderSearchOpsMax && this.#leaderless.has(operation);
+  }
+
   backoffEnded(operation: Operation): void {
     if (this.#leaderless.size > 0) this.#leaderless.delete(operation);
   }
@@ -62,7 +67,11 @@ export class StrandedOperations {
       if (dueMs <= nowMs) stranded.push(operation);
       else this.#searchAgainMs = Math.min(this.#searchAgainMs, dueMs);
     }
-    return stranded;
+    if (stranded.length <= strandedOpsPerTick) return stranded;
+    // In a single burst, the calls that have waited longest would also wait for all the others.
+    this.#searchAgainMs = nowMs;
+    stranded.sort((a, b) => a.deadlineMs - b.deadlineMs);
+    return stranded.slice(0, Math.max(strandedOpsPerTick, stranded.length * strandedSharePerTick));
   }
 
   /** Returns the store of the shard's leader, or 0 if it is unknown or unreachable. */
