@@ -70,3 +70,20 @@ t.test('the oldest calls of a large backlog do not wait for the younger ones', a
   const { retries } = client.stats();
   t.ok(retries < 7_500, `a backlog does not flood the stores that are electing: ${retries} retries`);
 });
+
+t.test('calls that backpressure keeps from a frozen leader also move to its successor', async (t) => {
+  const world = await SimWorld.start({});
+  const { clock } = world;
+  const client = await world.connect();
+  t.teardown(() => client.close());
+  await world.resolve(client.set('key', ''));
+  world.leaderOf(must(world.shardIds()[0], 'a shard')).pause();
+  const calls: Promise<number>[] = [];
+  for (let at = 0; at < 8; at++) {
+    calls.push(client.set(`key/${at}`, Buffer.alloc(at < 5 ? 2 ** 20 : 1)).then(() => clock.nowMs));
+    await clock.advance(10);
+  }
+  const times = await world.resolve(Promise.all(calls));
+  const spreadMs = Math.max(...times) - Math.min(...times);
+  t.ok(spreadMs < 200, `they completed within ${spreadMs} ms`);
+});

@@ -98,7 +98,14 @@ export class StoreConnection {
   }
 
   listOutstanding(): Operation[] {
-    return this.#outstanding.list();
+    const written = this.#outstanding.list();
+    const isBlocked = this.#state === 'connecting' || !this.#writable;
+    return isBlocked ? written.concat(this.#batched.filter((operation) => this.#isUnsent(operation))) : written;
+  }
+
+  /** An operation stays in the queue if it finishes or moves, and is queued again if it returns. */
+  #isUnsent({ state, storeId, written }: Operation): boolean {
+    return state === 'sent' && storeId === this.storeId && !written;
   }
 
   #planFlush(): void {
@@ -137,7 +144,7 @@ export class StoreConnection {
     const batched = this.#batched;
     while (taken < batched.length && batch.length < batchOpsMax && bytes < batchBytesTarget) {
       const operation = batched[taken++];
-      if (operation === undefined || operation.storeId !== this.storeId) continue;
+      if (operation === undefined || !this.#isUnsent(operation)) continue;
       if (!this.#router.prepare(operation, this.#outstanding.nextId, nowMs)) continue;
       this.#outstanding.put(operation);
       batch.push(operation);
@@ -227,9 +234,7 @@ export class StoreConnection {
     const batched = this.#batched.splice(0);
     for (const operation of written) this.#router.handleFailure(operation, 'connectionLost', reason);
     for (const operation of batched) {
-      if (operation.storeId === this.storeId && !operation.written) {
-        this.#router.handleFailure(operation, 'unreachable', reason);
-      }
+      if (this.#isUnsent(operation)) this.#router.handleFailure(operation, 'unreachable', reason);
     }
   }
 

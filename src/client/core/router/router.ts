@@ -494,7 +494,7 @@ export class Router implements SuspendingRouter {
       this.#port.withdraw(operation.storeId, operation);
       operation.written = false;
       this.#handle(operation, 'undetermined', null, 'the store lost the leadership before it responded');
-    }
+    } else if (operation.state === 'sent') this.#dispatch(operation);
   }
 
   abort(operation: Operation, reason: unknown): void {

@@ -14,7 +14,7 @@ export interface RouterPort {
   probe(storeId: number): void;
   /** Withdraws the operation's current attempt, so that a late response is ignored. */
   withdraw(storeId: number, operation: Operation): void;
-  /** Returns the operations that have been written to a store and are waiting for its response. */
+  /** Returns the operations that wait for a store's response, or for its connection to accept them. */
   listOutstanding(): readonly Operation[];
   /**
    * Looks up the routes of a range, in which an empty key means unbounded. Only one lookup runs at a time.

@@ -63,7 +63,7 @@ export class StrandedOperations {
     for (const operation of this.#port.listOutstanding()) {
       const leader = isMovable(operation) ? this.#findLeader(operation) : 0;
       if (leader === 0 || leader === operation.storeId) continue;
-      const dueMs = operation.writtenMs + strandedOperationMs;
+      const dueMs = operation.written ? operation.writtenMs + strandedOperationMs : nowMs;
       if (dueMs <= nowMs) stranded.push(operation);
       else this.#searchAgainMs = Math.min(this.#searchAgainMs, dueMs);
     }
