@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { format, resolveConfig } from 'prettier';
+import { must } from '../src/base/assert.js';
 import { packageRoot } from '../src/base/package_root.js';
 import { drawChart, type Panel } from './support/chart.js';
 import { pageLinesMax } from './support/limits.js';
@@ -19,19 +20,22 @@ import { computeSpread } from './support/report.js';
  */
 const workloads: Readonly<Record<string, string>> = {
   puts: 'compare --operations put --callers 256 --rounds 9 --warmup 10',
-  putLoads: 'compare --operations put --callers 1,1024 --rounds 3 --warmup 6',
+  putLoads: 'compare --operations put --callers 1,1024 --rounds 7 --warmup 6',
   gets: 'compare --operations get --callers 256 --rounds 7 --warmup 6',
   python: 'python',
   redis: 'redis-routing --commands get,mget --outstanding 256',
-  application: 'application --length short',
-  random: 'growth --order random --stores 1 --value 16384 --seconds 10',
-  ascending: 'growth --order ascending --stores 1 --value 16384 --seconds 10',
+  application: 'application --length short --warmup 4',
+  random: 'growth --order random --stores 1 --value 16384 --seconds 5 --phases compacted,evicted,moves',
+  smallValues: 'growth --order random --stores 1 --value 1024 --seconds 5 --phases compacted,evicted',
+  ascending: 'growth --order ascending --stores 1 --value 16384 --seconds 5',
   slowDisk: 'slow-disk --against 317fdd80 --rounds 5',
   active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
   failover: 'failover --shards 10000 --runs 1',
-  slowStore: 'slow-store',
+  slowStore: 'slow-store --warmup 10',
+  localReads: 'local-reads',
+  mirror: 'mirror',
   lease: 'lease --runs 3',
   transaction: 'transaction --runs 3',
   watch: 'watch --runs 2 --seconds 5',
@@ -66,17 +70,14 @@ export async function run(args: string[]): Promise<void> {
   mkdirSync(resultsDirectory, { recursive: true });
   for (const name of names) await measure(name, workloads[name] ?? '');
   const results = readResults();
-  const text = fillPage(readFileSync(template, 'utf8'), results, readFileSync(page, 'utf8'));
+  const text = fillPage(readFileSync(template, 'utf8'), results);
   const formatted = await format(text, { ...(await resolveConfig(page)), filepath: page });
   const lines = formatted.split('\n').length - 1;
   if (lines > pageLinesMax)
     throw new UsageError(`${template} produces ${lines} lines, but the limit is ${pageLinesMax}`);
   writeFileSync(page, formatted);
-  const [puts, gets] = [results.get('puts'), results.get('gets')];
-  if (puts !== undefined && gets !== undefined) {
-    const panels = [toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)];
-    writeFileSync(chart, drawChart(panels));
-  }
+  const [puts, gets] = [must(results.get('puts'), 'the puts'), must(results.get('gets'), 'the gets')];
+  writeFileSync(chart, drawChart([toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)]));
   console.log(`\nwrote ${page}`);
 }
 
@@ -88,7 +89,7 @@ function toPanel(title: string, operation: string, run: Result): Panel {
   return { title: `${title} per second, 256 callers`, bars };
 }
 
-/** Runs a workload in its own process. If it fails, the page omits its results and the others still run. */
+/** Runs a workload in its own process. If it fails, the others still run. */
 async function measure(name: string, workload: string): Promise<void> {
   const file = resultFile(name);
   rmSync(file, { force: true });
@@ -99,16 +100,14 @@ async function measure(name: string, workload: string): Promise<void> {
   process.once('exit', stop);
   const code = await new Promise((resolve, reject) => child.once('error', reject).once('close', resolve));
   process.removeListener('exit', stop);
-  if (code !== 0) console.log(`--- ${name} failed, so the page gets no new results from it`);
+  if (code !== 0) console.log(`--- ${name} failed`);
 }
 
 function readResults(): Map<string, Result> {
-  const results = new Map<string, Result>();
-  for (const name of Object.keys(workloads)) {
-    const file = resultFile(name);
-    if (existsSync(file)) results.set(name, result.parse(JSON.parse(readFileSync(file, 'utf8'))));
-  }
-  return results;
+  const names = Object.keys(workloads);
+  const missing = names.filter((name) => !existsSync(resultFile(name)));
+  if (missing.length > 0) throw new UsageError(`the page needs all results; run with --measure ${missing.join()}`);
+  return new Map(names.map((name) => [name, result.parse(JSON.parse(readFileSync(resultFile(name), 'utf8')))]));
 }
 
 function resultFile(name: string): string {

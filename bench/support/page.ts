@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { packageVersion } from '../../src/base/package_root.js';
 import { UsageError } from './workload.js';
 import { showFigure, computeSpread } from './report.js';
 
@@ -19,31 +20,26 @@ const placeholder = /\{\{([^}]+)\}\}/g;
  * Fills in a page template. Each `{{...}}` is a placeholder for a measurement. Its fields are separated by
  * semicolons, and `*` in a group name matches any text:
  *
- *     {{conditions}}                                 where and when the results of the section were measured
+ *     {{conditions}}                                 where and when the results were measured
  *     {{etcd}}                                       etcd with its version
  *     {{command; RUN}}                               the command line of a run
  *     {{RUN; GROUP; FIGURE}}                         median and range
  *     {{median; RUN; GROUP; FIGURE}}                 median
  *     {{ratio; RUN; GROUP; OTHER GROUP; FIGURE}}     median and range of the per-run ratios
  *
- * A section for which there are no results at all keeps its text from `published`, the current page, or is
- * left out, so that sections can be measured separately. Any other missing result is shown as "not run".
- * @throws UsageError if the results of one section come from more than one commit or machine
+ * A missing result is shown as "not run".
+ * @throws UsageError if the results come from more than one machine, or those of one section from more than
+ * one commit
  */
-export function fillPage(template: string, results: ReadonlyMap<string, Result>, published = ''): string {
-  const fillSection = (section: string): string => {
-    const placeholders = Array.from(section.matchAll(placeholder), ([, text = '']) => splitFields(text));
-    const used = [...results].filter(([run]) => placeholders.some((fields) => runName(fields) === run));
-    const heading = section.slice(0, section.indexOf('\n') + 1);
-    const kept = splitSections(published).find((text) => text.startsWith(heading));
-    if (placeholders.length > 0 && used.length === 0 && heading.startsWith('## ')) return kept ?? '';
-    return section.replace(placeholder, (_, text: string) => fillPlaceholder(splitFields(text), new Map(used)));
-  };
-  return splitSections(template).map(fillSection).join('');
-}
-
-function splitSections(page: string): string[] {
-  return page.split(/^(?=## )/m);
+export function fillPage(template: string, results: ReadonlyMap<string, Result>): string {
+  for (const section of template.split(/^(?=## )/m)) {
+    const names = Array.from(section.matchAll(placeholder), ([, text = '']) => runName(splitFields(text)));
+    requireCommon(
+      'commit',
+      names.flatMap((name) => results.get(name) ?? []),
+    );
+  }
+  return template.replace(placeholder, (_, text: string) => fillPlaceholder(splitFields(text), results));
 }
 
 function splitFields(text: string): string[] {
@@ -85,12 +81,13 @@ function describeConditions(results: readonly Result[]): string {
     .sort()
     .at(-1);
   if (date === undefined) return notRun;
-  const common = (name: 'machine' | 'commit'): string => {
-    const values = [...new Set(results.map((run) => run[name]))];
-    if (values.length === 1) return values.join();
-    throw new UsageError(`the results of a section come from more than one ${name}: ${values.join('; ')}; rerun them`);
-  };
-  return `Measured at commit ${common('commit')} on ${date}, on ${common('machine')}.`;
+  return `Skerry ${packageVersion} was measured on ${date}, on ${requireCommon('machine', results)}.`;
+}
+
+function requireCommon(name: 'machine' | 'commit', results: readonly Result[]): string {
+  const values = [...new Set(results.map((run) => run[name]))];
+  if (values.length <= 1) return values.join();
+  throw new UsageError(`the results come from more than one ${name}: ${values.join('; ')}; rerun them`);
 }
 
 /** Returns a figure of each run of a group. `*` in the group's name matches any text. */

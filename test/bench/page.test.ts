@@ -1,5 +1,6 @@
 import t from 'tap';
 import { fillPage, type Result } from '../../bench/support/page.js';
+import { packageVersion } from '../../src/base/package_root.js';
 
 const put: Result = {
   machine: 'a machine',
@@ -26,7 +27,7 @@ t.test('fills in figures, ratios and run metadata', async (t) => {
   for (const [template, expected] of [
     [
       '{{conditions}} {{etcd}} {{median; put; skerry, 1; rate}}',
-      'Measured at commit abc on 2026-01-02, on a machine. etcd 3 200',
+      `Skerry ${packageVersion} was measured on 2026-01-02, on a machine. etcd 3 200`,
     ],
     ['`{{command; put}}`', '`npm run bench -- put`'],
     ['{{put; skerry, 1; rate}}', '200 (100 to 300)'],
@@ -56,28 +57,8 @@ t.test('rejects results from different commits or machines within a section', as
   t.throws(() => fill(both, { machine: 'another' }), /more than one machine/);
 });
 
-t.test('each section has its own conditions, and keeps its published text if it has no results', async (t) => {
-  const section = (name: string): string => `## ${name}\n{{conditions}} {{median; ${name}; skerry, 1; rate}}\n`;
-  const results = new Map([
-    ['put', put],
-    ['get', { ...put, commit: 'def' }],
-  ]);
-  const published = 'old introduction\n## put\nold puts\n## watch\nold watches\n## get\nold gets\n';
-  t.strictSame(
-    fillPage(
-      `introduction\n${section('put')}${section('watch')}${section('get')}${section('new')}`,
-      results,
-      published,
-    ).split('\n'),
-    [
-      'introduction',
-      '## put',
-      'Measured at commit abc on 2026-01-02, on a machine. 200',
-      '## watch',
-      'old watches',
-      '## get',
-      'Measured at commit def on 2026-01-02, on a machine. 200',
-      '',
-    ],
-  );
+t.test('sections may come from different commits, but not from different machines', async (t) => {
+  const sections = '## puts\n{{median; put; skerry, 1; rate}}\n## gets\n{{median; get; etcd*; rate}}\n';
+  t.equal(fill(sections, { commit: 'def' }), '## puts\n200\n## gets\n75\n');
+  t.throws(() => fill(`{{conditions}}\n${sections}`, { machine: 'another' }), /more than one machine/);
 });
