@@ -1,4 +1,4 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -35,14 +35,18 @@ for (const hasPlacement of [true, false]) {
   });
 }
 
+async function loseLeader(t: Test, fault: 'pause' | 'kill') {
+  const world = await SimWorld.start({});
+  const client = await world.connect();
+  t.teardown(() => client.close());
+  await world.resolve(client.set('key', ''));
+  world.leaderOf(must(world.shardIds()[0], 'a shard'))[fault]();
+  return { world, clock: world.clock, client };
+}
+
 for (const fault of ['pause', 'kill'] as const) {
   t.test(`after a ${fault} of the leader, all waiting calls continue as soon as its successor is known`, async (t) => {
-    const world = await SimWorld.start({});
-    const { clock } = world;
-    const client = await world.connect();
-    t.teardown(() => client.close());
-    await world.resolve(client.set('key', ''));
-    world.leaderOf(must(world.shardIds()[0], 'a shard'))[fault]();
+    const { world, clock, client } = await loseLeader(t, fault);
     const calls = Array.from({ length: 40 }, (_, at) =>
       (at % 2 === 0 ? client.set(`key/${at}`, '') : client.get('key')).then(() => clock.nowMs),
     );
@@ -53,12 +57,7 @@ for (const fault of ['pause', 'kill'] as const) {
 }
 
 t.test('the oldest calls of a large backlog do not wait for the younger ones', async (t) => {
-  const world = await SimWorld.start({});
-  const { clock } = world;
-  const client = await world.connect();
-  t.teardown(() => client.close());
-  await world.resolve(client.set('key', ''));
-  world.leaderOf(must(world.shardIds()[0], 'a shard')).kill();
+  const { world, clock, client } = await loseLeader(t, 'kill');
   const completed: number[] = [];
   const calls: Promise<number>[] = [];
   for (let wave = 0; wave < 10; wave++) {
@@ -72,12 +71,7 @@ t.test('the oldest calls of a large backlog do not wait for the younger ones', a
 });
 
 t.test('calls that backpressure keeps from a frozen leader also move to its successor', async (t) => {
-  const world = await SimWorld.start({});
-  const { clock } = world;
-  const client = await world.connect();
-  t.teardown(() => client.close());
-  await world.resolve(client.set('key', ''));
-  world.leaderOf(must(world.shardIds()[0], 'a shard')).pause();
+  const { world, clock, client } = await loseLeader(t, 'pause');
   const calls: Promise<number>[] = [];
   for (let at = 0; at < 8; at++) {
     calls.push(client.set(`key/${at}`, Buffer.alloc(at < 5 ? 2 ** 20 : 1)).then(() => clock.nowMs));
