@@ -162,13 +162,14 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     sequence,
     ackedBelow,
     retry,
+    // A second shape for retries would deoptimize the write path of every store during a failover.
+    isRecent,
     mutations,
     partOf: partOf ?? noNumbers,
     checks: checks ?? noChecks,
     report,
   };
   if (shardVersion !== 0) command.shardVersion = shardVersion;
-  if (isRecent) command.isRecent = true;
   if (transaction !== undefined) command.transaction = transaction;
   if (rangeEnd !== undefined) command.rangeEnd = rangeEnd;
   if (after !== 0) command.after = after;

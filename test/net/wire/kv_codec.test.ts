@@ -39,6 +39,7 @@ const command: fc.Arbitrary<wire.WriteCommand> = record({
   sequence: id,
   ackedBelow: id,
   retry: flag,
+  isRecent: flag,
   partOf: fc.array(id, { maxLength: 3 }),
   mutations: fc.array(mutation, { maxLength: 6 }),
   checks: fc.array(record({ key: bytes, revision: id }), { maxLength: 3 }),
@@ -96,6 +97,7 @@ function toGenCommand(c: wire.WriteCommand): gen.WriteCommand {
   const { checks = [], report = false } = c;
   return {
     ...c,
+    isRecent: c.isRecent === true ? true : undefined,
     partOf: [...c.partOf],
     mutations: c.mutations.map(toGenMutation),
     checks: [...checks],
@@ -448,6 +450,15 @@ t.test('decoded byte strings are views of the frame', (t) => {
   });
   const [first] = wire.decodeWriteCommand(body).mutations;
   t.ok(first?.kind === 'set' && first.key.buffer === body.buffer && first.value.buffer === body.buffer);
+  t.end();
+});
+
+t.test('a retried write is decoded with the shape of a first attempt', (t) => {
+  const listFields = (retry: boolean) => {
+    const write = { sessionId: 1, sequence: 1, ackedBelow: 1, retry, isRecent: retry, partOf: [], mutations: [] };
+    return Object.keys(wire.decodeWriteCommand(wire.encodeWriteCommand(write)));
+  };
+  t.strictSame(listFields(true), listFields(false));
   t.end();
 });
 
