@@ -49,6 +49,7 @@ import type { PlacementCommand, ScrubResult } from '../state/commands.js';
 import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
+import { FailoverPause } from './failover_pause.js';
 import { SlowStoreWatch } from './slow_store_watch.js';
 import { type SessionSink, type StoreSession, StoreSessions } from './store_sessions.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -112,6 +113,7 @@ export class LeaderWork {
   readonly #options: LeaderWorkOptions;
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   readonly #keyspaces: KeyspaceProgress;
+  readonly #failoverPause = new FailoverPause();
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
@@ -340,7 +342,10 @@ export class LeaderWork {
 
   #balanceBlocker(): BlockingReason | null {
     if (this.settings.isPaused('balancing')) return { kind: 'paused' };
-    return this.#options.settings.balanceBlocker() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null);
+    const blocker = this.#options.settings.balanceBlocker();
+    if (blocker !== null) return blocker;
+    if (this.#keyspaces.isMoving) return { kind: 'creating' };
+    return this.#failoverPause.isActive(this.view.nowMs) ? { kind: 'failover' } : null;
   }
 
   #sampleLoad(): void {
@@ -414,6 +419,8 @@ export class LeaderWork {
 
   #leaderChanged(shardId: number): void {
     if (this.view.findLeader(shardId) !== undefined) this.#keyspaces.leaderReported(shardId);
+    const isUnplanned = this.planner.table.onShard(shardId) === undefined;
+    if (isUnplanned && this.view.shardOpsPerSecond(shardId) > 0) this.#failoverPause.begin(this.view.nowMs);
     this.#options.routeChanged(shardId);
     this.#options.notifyWaiters();
   }
