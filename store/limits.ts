@@ -241,6 +241,8 @@ export const placementDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 export const addressTakenRetryMs = 5_000;
 /** How long shard changes are batched before they are reported, in milliseconds. */
 export const reportDelayMs = 50;
+/** The same delay after an election, when clients wait to learn the new leader from placement. */
+export const newLeaderReportDelayMs = 5;
 /**
  * How long a replica is leaderless before the store asks placement if it is still a member, in milliseconds.
  */

@@ -15,7 +15,13 @@ import type { ActivityReports } from '../activity/activity_reports.js';
 import type { RangeDeleteAudit } from '../activity/range_delete_audit.js';
 import type { CommandExecutor } from './command_executor.js';
 import type { KnownAddresses } from './known_addresses.js';
-import { catchUpCheckMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
+import {
+  catchUpCheckMs,
+  checksumReportsMax,
+  newLeaderReportDelayMs,
+  reportDelayMs,
+  sessionFrameShardsMax,
+} from '../limits.js';
 import type { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import type { StoreParts } from '../store_parts.js';
 import type { LeaderRanks } from './leader_ranks.js';
@@ -64,6 +70,7 @@ export class PlacementSession {
   #checksums: ReplicaChecksum[] = [];
   #timers: TimerHandle[] = [];
   #flushTimer: TimerHandle | null = null;
+  #flushDueMs = Infinity;
   #retryTimer: TimerHandle | null = null;
 
   constructor(options: PlacementSessionOptions) {
@@ -95,8 +102,9 @@ export class PlacementSession {
 
   /** Schedules a report about a shard that has changed. */
   shardChanged(shardId: number): void {
-    this.#options.reports.changed(shardId);
-    this.#scheduleFlush();
+    const { reports } = this.#options;
+    reports.changed(shardId);
+    this.#scheduleFlush(reports.isNewlyLed(shardId) ? newLeaderReportDelayMs : reportDelayMs);
   }
 
   /** Schedules the sending of a record for the audit log. */
@@ -225,12 +233,15 @@ export class PlacementSession {
     }, fatal);
   }
 
-  #scheduleFlush(): void {
-    const { reports, audit } = this.#options;
+  #scheduleFlush(delayMs: number = reportDelayMs): void {
+    const { reports, audit, runtime } = this.#options;
     const isIdle = this.#results.length === 0 && this.#checksums.length === 0 && !reports.pending && !audit.hasUnsent;
-    if (isIdle || this.#flushTimer !== null || this.#connection === null) return;
-    this.#flushTimer = this.#options.runtime.after(reportDelayMs, () => {
-      this.#flushTimer = null;
+    const dueMs = runtime.nowMs() + delayMs;
+    if (isIdle || this.#flushDueMs <= dueMs || this.#connection === null) return;
+    this.#flushTimer?.cancel();
+    this.#flushDueMs = dueMs;
+    this.#flushTimer = runtime.after(delayMs, () => {
+      this.#flushDueMs = Infinity;
       this.#flush();
     });
   }

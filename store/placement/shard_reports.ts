@@ -68,6 +68,11 @@ export class ShardReports {
     this.#dirty.add(shardId);
   }
 
+  /** Whether this store leads the shard and has not reported that yet. */
+  isNewlyLed(shardId: number): boolean {
+    return !this.#reported.has(shardId) && this.#replicas.group(shardId)?.isLeader() === true;
+  }
+
   setSize(shardId: number, size: ShardSize): void {
     const previous = this.#sizes.get(shardId)?.size;
     const isStable = previous?.bytes === size.bytes && previous.keys === size.keys;
