@@ -37,11 +37,12 @@ for (const hasPlacement of [true, false]) {
 
 async function loseLeader(t: Test, fault: 'pause' | 'kill') {
   const world = await SimWorld.start({});
-  const client = await world.connect();
+  const runtime = world.newProcess();
+  const client = await world.connect(world.options(runtime));
   t.teardown(() => client.close());
   await world.resolve(client.set('key', ''));
   world.leaderOf(must(world.shardIds()[0], 'a shard'))[fault]();
-  return { world, clock: world.clock, client };
+  return { world, clock: world.clock, client, runtime };
 }
 
 for (const fault of ['pause', 'kill'] as const) {
@@ -68,6 +69,30 @@ t.test('the oldest calls of a large backlog do not wait for the younger ones', a
   t.ok(completed.lastIndexOf(0) < 500, `the first wave was complete after ${completed.lastIndexOf(0)} of 1,000 calls`);
   const { retries } = client.stats();
   t.ok(retries < 7_500, `a backlog does not flood the stores that are electing: ${retries} retries`);
+});
+
+t.test('a client learns of a new leader directly after the election', async (t) => {
+  const { world, clock, client } = await loseLeader(t, 'pause');
+  const write = client.set('key', '');
+  const countLeaders = () => world.cluster.stores.filter(({ store }) => store?.multi.leaderCount === 1).length;
+  await clock.until(() => countLeaders() === 2, 'a successor of the frozen leader');
+  const electedMs = clock.nowMs;
+  await world.resolve(write);
+  t.ok(clock.nowMs - electedMs < 35, `the write completed ${clock.nowMs - electedMs} ms after the election`);
+});
+
+t.test('a client with a busy event loop resumes its backlog as quickly as an idle one', async (t) => {
+  const { world, clock, client, runtime } = await loseLeader(t, 'kill');
+  const times: number[] = [];
+  const calls = Array.from({ length: 1_500 }, () => client.get('key').then(() => times.push(clock.nowMs)));
+  await clock.until(() => times.length > 0, 'the first response');
+  runtime.pause();
+  await clock.advance(60);
+  runtime.resume();
+  const resumedMs = clock.nowMs;
+  await world.resolve(Promise.all(calls));
+  const lateMs = Math.max(...times) - resumedMs;
+  t.ok(lateMs < 10, `the last call completed ${lateMs} ms after the event loop became free`);
 });
 
 t.test('calls that backpressure keeps from a frozen leader also move to its successor', async (t) => {

@@ -1,3 +1,4 @@
+import { wheelTickMs } from '../../../base/limits.js';
 import { OpKind } from '../../../net/wire/kv_codec.js';
 import { leaderSearchOpsMax, strandedOperationMs, strandedOpsPerTick, strandedSharePerTick } from '../../limits.js';
 import { consistencyLinearizable } from './consistency.js';
@@ -33,6 +34,7 @@ export class StrandedOperations {
   #seenLeaderUpdates = 0;
   /** When an operation that the last search has spared becomes old enough. */
   #searchAgainMs = Infinity;
+  #lastTickMs = 0;
 
   constructor(cache: ShardCache, stores: StoreChoice, port: Pick<RouterPort, 'listOutstanding'>) {
     this.#cache = cache;
@@ -55,6 +57,9 @@ export class StrandedOperations {
   }
 
   find(nowMs: number): readonly Operation[] {
+    // A busy event loop skips ticks, and must not admit new calls faster than it resumes the old ones.
+    const ticks = Math.max(1, Math.floor((nowMs - this.#lastTickMs) / wheelTickMs));
+    this.#lastTickMs = nowMs;
     const { leaderUpdates } = this.#cache;
     if (leaderUpdates === this.#seenLeaderUpdates && nowMs < this.#searchAgainMs) return none;
     this.#seenLeaderUpdates = leaderUpdates;
@@ -71,7 +76,7 @@ export class StrandedOperations {
     // In a single burst, the calls that have waited longest would also wait for all the others.
     this.#searchAgainMs = nowMs;
     stranded.sort((a, b) => a.deadlineMs - b.deadlineMs);
-    return stranded.slice(0, Math.max(strandedOpsPerTick, stranded.length * strandedSharePerTick));
+    return stranded.slice(0, ticks * Math.max(strandedOpsPerTick, stranded.length * strandedSharePerTick));
   }
 
   /** Returns the store of the shard's leader, or 0 if it is unknown or unreachable. */
