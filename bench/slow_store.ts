@@ -116,7 +116,14 @@ async function measureFault(
   options: OptionsOf<typeof specs>,
 ): Promise<Record<string, number>> {
   const call = (): Promise<unknown> => putOrGet(subject);
-  await keepOutstanding(outstanding, options.warmup, call);
+  const hasReacted = fault.isFailover
+    ? (): Promise<boolean> => subject.hasFailedOver()
+    : async (): Promise<boolean> => (await subject.slowCauses()).length > 0;
+  // The polls are warmed up too, because the first ones deoptimize the socket code of every process.
+  await Promise.all([
+    keepOutstanding(outstanding, options.warmup, call),
+    timeUntil(hasReacted, slowMarkPollMs, options.warmup * 1_000),
+  ]);
   const full = await keepOutstanding(outstanding, 2, call);
   const rate = full.done / full.seconds / 2;
   const calm = await keepRate(rate, options.calm, call);
@@ -131,9 +138,7 @@ async function measureFault(
     keepRate(rate, graceSeconds, call),
     pause(graceSeconds * 1_000).then(() => keepRate(rate, measuredSeconds, call)),
   ]);
-  const reactionMs = await (isFailover
-    ? timeUntil(() => subject.hasFailedOver(), failoverPollMs, totalMs)
-    : timeUntil(async () => (await subject.slowCauses()).length > 0, slowMarkPollMs, totalMs));
+  const reactionMs = await timeUntil(hasReacted, isFailover ? failoverPollMs : slowMarkPollMs, totalMs);
   const [grace, measured] = await phases;
   end();
 
