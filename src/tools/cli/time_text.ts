@@ -86,8 +86,10 @@ function readAbbreviated(wallClockMs: number, abbreviation: string, localZoneNam
   const own = meanings.filter(({ zone }) => zone === localZoneName);
   if (own.length > 0) return read(own);
   if (!ambiguousAbbreviations.has(abbreviation)) return read(meanings.slice(0, 1));
-  const all = read(meanings);
-  const local = all.filter(({ timeMs, zone }) => offsetMinutes(zone, timeMs) === offsetMinutes(localZoneName, timeMs));
+  const shared = read(meanings.filter(({ isExclusive }) => isExclusive !== true));
+  const local = shared.filter(
+    ({ timeMs, zone }) => offsetMinutes(zone, timeMs) === offsetMinutes(localZoneName, timeMs),
+  );
   if (local.length > 0) return local.slice(0, 1);
   // A meaning that is out of season is still a candidate, because people write CST all year.
   return meanings.map(({ offset }) => ({ timeMs: wallClockMs - (offset ?? 0) * minuteMs, zone: offset ?? 0 }));

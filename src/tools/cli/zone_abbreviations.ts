@@ -5,9 +5,12 @@ interface Meaning {
   readonly zone: string;
   /** The offset in minutes during which it does, or null if it does all year. */
   readonly offset: number | null;
+  /** True if other zones with the same offset do not use the abbreviation. */
+  readonly isExclusive?: boolean;
 }
 
 const inZone = (zone: string, offset: number | null = null): Meaning => ({ zone, offset });
+const onlyInZone = (zone: string, offset: number): Meaning => ({ zone, offset, isExclusive: true });
 
 /** The usual meaning comes first. */
 export const zoneAbbreviations: Readonly<Record<string, readonly Meaning[]>> = {
@@ -19,7 +22,7 @@ export const zoneAbbreviations: Readonly<Record<string, readonly Meaning[]>> = {
   PT: [inZone('America/Los_Angeles')],
   EST: [inZone('America/New_York', -300)],
   EDT: [inZone('America/New_York', -240)],
-  CST: [inZone('America/Chicago', -360), inZone('Asia/Shanghai', 480), inZone('America/Havana', -300)],
+  CST: [inZone('America/Chicago', -360), inZone('Asia/Shanghai', 480), onlyInZone('America/Havana', -300)],
   CDT: [inZone('America/Chicago', -300), inZone('America/Havana', -240)],
   MST: [inZone('America/Denver', -420), inZone('America/Phoenix', -420)],
   MDT: [inZone('America/Denver', -360)],
@@ -45,7 +48,7 @@ export const zoneAbbreviations: Readonly<Record<string, readonly Meaning[]>> = {
   CAT: [inZone('Africa/Maputo', 120)],
   SAST: [inZone('Africa/Johannesburg', 120)],
   EAT: [inZone('Africa/Nairobi', 180)],
-  IST: [inZone('Asia/Kolkata', 330), inZone('Asia/Jerusalem', 120), inZone('Europe/Dublin', 60)],
+  IST: [inZone('Asia/Kolkata', 330), onlyInZone('Asia/Jerusalem', 120), onlyInZone('Europe/Dublin', 60)],
   IDT: [inZone('Asia/Jerusalem', 180)],
   PKT: [inZone('Asia/Karachi', 300)],
   WIB: [inZone('Asia/Jakarta', 420)],

@@ -68,10 +68,23 @@ t.test('a time that has several meanings is rejected with them', async (t) => {
   for (const [text, message] of cases) await assertRejects(t, parse(text), { exitCode: 2, message }, text);
 });
 
+t.test("an equal offset does not make another country's abbreviation the local one", async (t) => {
+  const cases = [
+    ['2025-12-21 10:41 CST', 'America/New_York'],
+    ['2025-12-21 10:41 IST', 'Europe/Athens'],
+    ['2025-07-21 10:41 IST', 'Europe/London'],
+  ] as const;
+  for (const [text, zone] of cases) {
+    await assertRejects(t, parseTime(text, Date.parse('2026-01-01T00:00Z'), zone), { message: /is ambiguous/ }, zone);
+  }
+});
+
 t.test('abbreviations and relative days follow the local zone', async (t) => {
   const cases = [
     ['Mon Dec 21 10:41:00 CST 2026', 'Asia/Shanghai', '2026-12-21T02:41:00.000Z'],
-    ['Mon Dec 21 10:41:00 CST 2026', 'America/Winnipeg', '2026-12-21T16:41:00.000Z'],
+    // Versions of the time zone database disagree about Winnipeg's later winters.
+    ['Sun Dec 21 10:41:00 CST 2025', 'America/Winnipeg', '2025-12-21T16:41:00.000Z'],
+    ['Sun Dec 21 10:41:00 CST 2025', 'America/Havana', '2025-12-21T15:41:00.000Z'],
     ['2026-10-25 02:30 CEST', 'Europe/Berlin', '2026-10-25T00:30:00.000Z'],
     ['2026-10-25 02:30 CET', 'Europe/Berlin', '2026-10-25T01:30:00.000Z'],
     ['2 days ago 14:00', 'Europe/Berlin', '2027-03-26T13:00:00.000Z'],
