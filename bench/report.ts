@@ -3,12 +3,11 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { format, resolveConfig } from 'prettier';
-import { must } from '../src/base/assert.js';
 import { packageRoot } from '../src/base/package_root.js';
 import { drawChart, type Panel } from './support/chart.js';
 import { pageLinesMax } from './support/limits.js';
 import { parseSelection, readOptions, UsageError } from './support/workload.js';
-import { fillPage, findFigures, result, type Result } from './support/page.js';
+import { findFigures, result, type Result, updatePage } from './support/page.js';
 import { computeSpread } from './support/report.js';
 
 /**
@@ -16,7 +15,7 @@ import { computeSpread } from './support/report.js';
  * inserts their results into the template bench/report.md, which holds the page's text.
  *
  * `--measure puts,gets` reruns only those workloads and reuses the previous results of the others. `--measure
- * none` only fills in the template.
+ * none` only fills in the template. A section without results stays as it is.
  */
 const workloads: Readonly<Record<string, string>> = {
   puts: 'compare --operations put --callers 256 --rounds 9 --warmup 10',
@@ -33,7 +32,7 @@ const workloads: Readonly<Record<string, string>> = {
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
   failover: 'failover --shards 10000 --runs 1',
-  slowStore: 'slow-store --warmup 10',
+  slowStore: 'slow-store --warmup 25',
   localReads: 'local-reads',
   mirror: 'mirror',
   lease: 'lease --runs 3',
@@ -70,14 +69,20 @@ export async function run(args: string[]): Promise<void> {
   mkdirSync(resultsDirectory, { recursive: true });
   for (const name of names) await measure(name, workloads[name] ?? '');
   const results = readResults();
-  const text = fillPage(readFileSync(template, 'utf8'), results);
+  // The chart shows both the puts and the gets.
+  const needed = results.has('puts') || results.has('gets') ? [...names, 'puts', 'gets'] : names;
+  const missing = all.filter((name) => needed.includes(name) && !results.has(name));
+  if (missing.length > 0) throw new UsageError(`results are missing; run with --measure ${missing.join()}`);
+  const text = updatePage(readFileSync(page, 'utf8'), readFileSync(template, 'utf8'), results);
   const formatted = await format(text, { ...(await resolveConfig(page)), filepath: page });
   const lines = formatted.split('\n').length - 1;
   if (lines > pageLinesMax)
     throw new UsageError(`${template} produces ${lines} lines, but the limit is ${pageLinesMax}`);
   writeFileSync(page, formatted);
-  const [puts, gets] = [must(results.get('puts'), 'the puts'), must(results.get('gets'), 'the gets')];
-  writeFileSync(chart, drawChart([toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)]));
+  const [puts, gets] = [results.get('puts'), results.get('gets')];
+  if (puts !== undefined && gets !== undefined) {
+    writeFileSync(chart, drawChart([toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)]));
+  }
   console.log(`\nwrote ${page}`);
 }
 
@@ -104,9 +109,7 @@ async function measure(name: string, workload: string): Promise<void> {
 }
 
 function readResults(): Map<string, Result> {
-  const names = Object.keys(workloads);
-  const missing = names.filter((name) => !existsSync(resultFile(name)));
-  if (missing.length > 0) throw new UsageError(`the page needs all results; run with --measure ${missing.join()}`);
+  const names = Object.keys(workloads).filter((name) => existsSync(resultFile(name)));
   return new Map(names.map((name) => [name, result.parse(JSON.parse(readFileSync(resultFile(name), 'utf8')))]));
 }
 

@@ -32,14 +32,46 @@ const placeholder = /\{\{([^}]+)\}\}/g;
  * one commit
  */
 export function fillPage(template: string, results: ReadonlyMap<string, Result>): string {
-  for (const section of template.split(/^(?=## )/m)) {
-    const names = Array.from(section.matchAll(placeholder), ([, text = '']) => runName(splitFields(text)));
+  for (const section of splitSections(template)) {
     requireCommon(
       'commit',
-      names.flatMap((name) => results.get(name) ?? []),
+      listRuns(section).flatMap((name) => results.get(name) ?? []),
     );
   }
   return template.replace(placeholder, (_, text: string) => fillPlaceholder(splitFields(text), results));
+}
+
+/**
+ * Like fillPage(), but a section without any result keeps its text from `page`. The introduction then still
+ * describes those sections, and the others state their own conditions.
+ * @throws UsageError if a section can be neither filled completely nor kept
+ */
+export function updatePage(page: string, template: string, results: ReadonlyMap<string, Result>): string {
+  if (listRuns(template).every((name) => results.has(name))) return fillPage(template, results);
+  const [introduction = '', ...oldSections] = splitSections(page);
+  const updateSection = (section: string): string => {
+    const names = listRuns(section);
+    if (names.length === 0) return section;
+    const heading = section.slice(0, section.indexOf('\n') + 1);
+    const missing = names.filter((name) => !results.has(name));
+    if (missing.length === 0) {
+      const own = new Map([...results].filter(([name]) => names.includes(name)));
+      return fillPage(`${heading}\nFor this section, {{conditions}}\n${section.slice(heading.length)}`, own);
+    }
+    const old = oldSections.find((one) => one.startsWith(heading));
+    if (old !== undefined && missing.length === names.length) return old;
+    throw new UsageError(`"${heading.trim()}" needs all of its results; run with --measure ${missing.join()}`);
+  };
+  return introduction + splitSections(template).slice(1).map(updateSection).join('');
+}
+
+function splitSections(text: string): string[] {
+  return text.split(/^(?=## )/m);
+}
+
+function listRuns(template: string): string[] {
+  const names = Array.from(template.matchAll(placeholder), ([, text = '']) => runName(splitFields(text)));
+  return [...new Set(names)].filter((name) => name !== 'conditions' && name !== 'etcd');
 }
 
 function splitFields(text: string): string[] {

@@ -1,6 +1,7 @@
 import t from 'tap';
-import { fillPage, type Result } from '../../bench/support/page.js';
+import { fillPage, type Result, updatePage } from '../../bench/support/page.js';
 import { packageVersion } from '../../src/base/package_root.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 
 const put: Result = {
   machine: 'a machine',
@@ -61,4 +62,16 @@ t.test('sections may come from different commits, but not from different machine
   const sections = '## puts\n{{median; put; skerry, 1; rate}}\n## gets\n{{median; get; etcd*; rate}}\n';
   t.equal(fill(sections, { commit: 'def' }), '## puts\n200\n## gets\n75\n');
   t.throws(() => fill(`{{conditions}}\n${sections}`, { machine: 'another' }), /more than one machine/);
+});
+
+t.test('a partial report keeps the other sections, and states its own conditions', (t) => {
+  const template = '{{conditions}}\n## A\n{{a; group; rate}}\n## B\n{{b; group; rate}} {{c; group; rate}}\n';
+  const page = 'Old machine.\n## A\n1\n## B\n2 3\n';
+  const run = { machine: 'new', commit: 'abc', date: '2027-01-05', command: '', groups: { group: [{ rate: 7 }] } };
+  const update = (...names: string[]) => updatePage(page, template, new Map(names.map((name) => [name, run])));
+  t.equal(update(), page);
+  assertMatch(t, update('a'), /^Old machine\.\n## A\n\nFor this section, .* on new\.\n7\n## B\n2 3\n$/);
+  assertMatch(t, update('a', 'b', 'c'), /^Skerry .* on new\.\n## A\n7\n## B\n7 7\n$/);
+  assertThrows(t, () => update('b'), { message: /--measure c$/ });
+  t.end();
 });
