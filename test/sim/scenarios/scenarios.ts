@@ -15,7 +15,13 @@ import {
   storeHasOldConfiguration,
 } from './member_scenarios.js';
 import { storeLosesPackets } from './network_scenarios.js';
-import { mergeWithLostSource, moveToHungStore, watcherMissesDelete, writesBehindSplit } from './shard_scenarios.js';
+import {
+  mergeWithLostSource,
+  moveToHungStore,
+  storeMissesSplit,
+  watcherMissesDelete,
+  writesBehindSplit,
+} from './shard_scenarios.js';
 import { createStage } from './stage.js';
 import { leaderClockLags, repairAfterWrongTime, restartDuringRepair, revisionRunsAhead } from './time_scenarios.js';
 import {
@@ -42,6 +48,7 @@ const scenarios = {
   leaderRunsAhead,
   majorityRunsBehind,
   writesBehindSplit,
+  storeMissesSplit,
   repairAfterWrongTime,
   moveToHungStore,
   mergeWithLostSource,

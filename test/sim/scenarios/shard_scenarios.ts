@@ -1,5 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { toError } from '../../../src/base/thrown.js';
+import { replicaOn } from '../../../src/model/shard_rules.js';
 import { SafetyError } from '../verdict.js';
 import { SimClient } from '../workload.js';
 import {
@@ -12,6 +13,7 @@ import {
   restartStores,
   splitInTwo,
   type Stage,
+  waitTimeoutMs,
 } from './stage.js';
 
 /**
@@ -35,6 +37,31 @@ export async function writesBehindSplit({ cluster, admin, client, kv, shard, lea
   await clock.resolve(split);
   const doubled = (await clock.resolve(Promise.all(counts))).findIndex((count) => count !== null && count !== 1n);
   if (doubled >= 0) throw new SafetyError(`n-${doubled} was incremented once, and counts more`);
+}
+
+/**
+ * A store misses a split, and then reaches only the leader of the new shard. That shard's snapshot overlaps
+ * the store's unsplit replica, and must wait for it.
+ */
+export async function storeMissesSplit(stage: Stage): Promise<void> {
+  const { cluster, admin, kv, shard, leader } = stage;
+  const { clock, net } = cluster;
+  await pauseBalancing(stage);
+  await moveLeader(cluster, shard, leader);
+  const followers = cluster.stores.filter((one) => one !== leader && replicaOn(shard, one.storeId) !== undefined);
+  const [absent, other] = [must(followers[0], 'a follower'), must(followers[1], 'a second follower')];
+  absent.kill();
+  await clock.resolve(admin.splitShard({ shardId: shard.shardId, splitKey: Buffer.from('m'), wait: true }));
+  await clock.resolve(kv.set('second', 1));
+  const right = must(cluster.shards().at(-1), 'the new shard');
+  await moveLeader(cluster, right, other);
+  net.cut(leader.name, absent.name);
+  absent.boot();
+  await clock.advance(waitTimeoutMs);
+  net.healAll();
+  await expectRecovery(cluster, () => cluster.convergenceProblem());
+  await moveLeader(cluster, right, absent);
+  if ((await clock.resolve(kv.get('second'))).value !== 1) throw new SafetyError('a write after the split was lost');
 }
 
 /** Moves a replica to a store that has just hung permanently. The move must not block its shard. */
