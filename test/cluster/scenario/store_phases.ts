@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
 import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
-import { eventually, readKnob, reasonOf, shardId, shardsOf, storesOf } from '../support.js';
+import { eventually, readKnob, reasonOf, retryUntilDone, shardId, shardsOf, storesOf } from '../support.js';
 import { killPlacementLeader } from './placement_phases.js';
 import {
   advanceLoad,
@@ -88,6 +88,9 @@ async function startRandomChanges({ admin }: Scenario, prng: Prng): Promise<void
 }
 
 export async function addFourthStore(t: Test, scenario: Scenario): Promise<void> {
+  // The balancer leaves a shard alone for an hour after a manual transfer, and a long run makes many.
+  for (const shard of await shardsOf(scenario.admin, 'default'))
+    await retryUntilDone('a release', () => scenario.admin.releaseShard({ shardId: shardId(shard), wait: false }));
   const fourth = idOf(await scenario.cluster.addStore());
   const countReplicas = (shards: readonly ShardStatus[]): number[] =>
     scenario.cluster.stores.map((store) => shards.filter((shard) => storesOf(shard).includes(idOf(store))).length);
