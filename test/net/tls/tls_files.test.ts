@@ -1,7 +1,8 @@
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { cp, readFile, rename, writeFile } from 'node:fs/promises';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect as connectTcp } from 'node:net';
+import { Duplex } from 'node:stream';
 import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
 import t from 'tap';
@@ -149,9 +150,16 @@ t.test('the key exchange is post-quantum if Node.js supports that, and X25519 ot
   t.teardown(() => server.close());
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
-  const socket = connect({ secureContext: context, port, host: '127.0.0.1', servername: 'localhost' });
-  await once(socket, 'secureConnect');
-  const isOld = /^(1|3\.[0-4])\./.test(process.versions.openssl);
-  assertMatch(t, socket.getEphemeralKeyInfo(), { name: isOld ? 'X25519' : 'X25519MLKEM768' });
-  socket.destroy();
+  // Node.js 22 does not report a hybrid group, so it is read from the server's key_share extension.
+  const wire = connectTcp(port, '127.0.0.1');
+  const received: Buffer[] = [];
+  wire.on('data', (chunk: Buffer) => received.push(chunk));
+  t.teardown(() => wire.destroy());
+  const relay = new Duplex({ read: () => undefined, write: (chunk: Buffer, _, done) => void wire.write(chunk, done) });
+  wire.on('data', (chunk) => relay.push(chunk));
+  await once(connect({ secureContext: context, socket: relay, servername: 'localhost' }), 'secureConnect');
+  // These are the extension's type and length, the group and the length of the key (RFC 8446 §4.2.8).
+  const keyShares = { X25519: '00330024001d0020', X25519MLKEM768: '0033046411ec0460' };
+  const group = /^(1|3\.[0-4])\./.test(process.versions.openssl) ? 'X25519' : 'X25519MLKEM768';
+  t.ok(Buffer.concat(received).includes(keyShares[group], 0, 'hex'), `the server chose ${group}`);
 });
