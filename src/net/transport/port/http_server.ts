@@ -1,6 +1,6 @@
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { TLSSocket } from 'node:tls';
-import { httpRequestMsMax } from '../limits.js';
+import { httpRequestMsMax, httpStalledMsMax } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
 import { SocketServer, type SocketServerOptions } from './socket_server.js';
 import { checkPeerCertificate } from './tls_acceptor.js';
@@ -12,12 +12,15 @@ export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 
    * connections without a valid certificate are closed.
    */
   readonly verifiesCertificates?: boolean;
+  readonly stalledMsMax?: number;
 }
 
 /** Serves HTTP, or HTTPS if `tls` is set. @throws AddressInUseError, BindError */
 export function startHttpServer(options: HttpServerOptions): Promise<SocketServer> {
-  const { tls, onRequest, verifiesCertificates = false } = options;
+  const { tls, onRequest, verifiesCertificates = false, stalledMsMax = httpStalledMsMax } = options;
   const http = httpOverSockets(onRequest, new ConnectionGuard(options.logger));
+  // The request timeouts end with the request, and the keep-alive timeout begins only after the response.
+  http.timeout = stalledMsMax;
   return SocketServer.start({
     ...options,
     protocols: ['http/1.1'],
