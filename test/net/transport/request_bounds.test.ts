@@ -118,6 +118,8 @@ t.test('the requests of unfinished calls use bounded memory', async (t) => {
   for (const stream of calls) {
     stream.on('response', (headers) => answers.push(headers['grpc-status']));
     stream.write(large);
+    // On a busy machine, decoding all requests at once would delay the keepalive beyond its timeout.
+    await new Promise((resolve) => session.ping(resolve));
   }
   while (answers.length === 0) await new Promise((resolve) => session.ping(resolve));
   t.equal(answers[0], String(status.RESOURCE_EXHAUSTED));
