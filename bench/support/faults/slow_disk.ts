@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package_root.js';
@@ -14,12 +14,19 @@ export interface DiskDelays {
   readonly readMs?: number;
 }
 
+const directories: string[] = [];
+// A server needs the files whenever it restarts, so they last as long as this process.
+process.once('exit', () => {
+  for (const directory of directories) rmSync(directory, { recursive: true, force: true });
+});
+
 /** A disk whose delays can change while servers use it. It needs Linux and a C compiler. */
 export class SlowDisk {
   readonly #directory = mkdtempSync(join(tmpdir(), 'slow-disk-'));
   readonly #delaysFile = join(this.#directory, 'delays');
 
   constructor() {
+    directories.push(this.#directory);
     writeFileSync(this.#delaysFile, Buffer.alloc(12));
   }
 
