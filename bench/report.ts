@@ -32,7 +32,7 @@ const workloads: Readonly<Record<string, string>> = {
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
   failover: 'failover --shards 10000 --runs 1',
-  slowStore: 'slow-store --warmup 25',
+  slowStore: 'slow-store --warmup 25 --runs 3',
   localReads: 'local-reads',
   mirror: 'mirror',
   lease: 'lease --runs 3',
