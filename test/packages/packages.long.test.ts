@@ -49,7 +49,7 @@ async function startTour(t: Test, cwd: string): Promise<string> {
 }
 
 t.test('the packed packages install and run', { skip: await projects.skip() }, async (t) => {
-  const [client = '', full = ''] = await projects.pack(t);
+  const [client = '', full = ''] = await projects.pack();
   const { runtimes, pnpm } = await installTools();
 
   await t.test('the client has no dependencies and is small', async (t) => {

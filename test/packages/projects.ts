@@ -6,6 +6,7 @@ import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended, type Ended } from '../tools/cli/support/run_skerry.js';
 import { registryEnv } from '../support/registry_env.js';
+import { runSetupCommand } from '../support/setup_command.js';
 
 /** Creates empty projects and installs the packages into them as a user would. */
 export class Projects {
@@ -23,11 +24,9 @@ export class Projects {
   }
 
   /** Packs both packages and returns the paths of the skerry-client and skerry tarballs. */
-  async pack(t: Test): Promise<string[]> {
-    const packed = await this.succeeds(t, packageRoot, process.execPath, [
-      'scripts/pack.js',
-      join(this.root, 'packed'),
-    ]);
+  async pack(): Promise<string[]> {
+    const args = ['scripts/pack.js', join(this.root, 'packed')];
+    const packed = await runSetupCommand(process.execPath, args, { cwd: packageRoot });
     return [...packed.matchAll(/^\S+\.tgz/gm)].map(([path]) => path);
   }
 

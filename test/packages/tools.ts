@@ -1,13 +1,9 @@
-import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { buildOnce } from '../support/build_once.js';
-import { registryEnv } from '../support/registry_env.js';
+import { npmInstall, runSetupCommand } from '../support/setup_command.js';
 
 /** Other runtimes and pnpm. They are installed once in .build/runtimes, for all test files. */
-
-const run = promisify(execFile);
 
 const platform = `${process.platform}-${process.arch}`;
 const nodePackage = platform === 'darwin-arm64' ? `node-bin-${platform}` : `node-${platform}`;
@@ -32,10 +28,9 @@ export interface Tools {
 export async function installTools(): Promise<Tools> {
   const directory = await buildOnce('runtimes/all', packages, async (cwd) => {
     writeFileSync(join(cwd, 'package.json'), '{}');
-    const flags = ['--ignore-scripts', '--no-bin-links', '--no-audit', '--no-fund', '--prefer-offline'];
-    await run('npm', ['install', ...flags, ...packages], { cwd, env: registryEnv });
+    await npmInstall(cwd, ['--no-bin-links', ...packages]);
     // The first run puts Deno's executable in place, which concurrent tests must not both do.
-    await run(process.execPath, ['node_modules/deno/bin.cjs', '--version'], { cwd });
+    await runSetupCommand(process.execPath, ['node_modules/deno/bin.cjs', '--version'], { cwd });
   });
   const installed = (path: string): string => join(directory, 'node_modules', path);
   const deno: Command = [installed('deno/deno'), 'run', '--allow-all'];

@@ -1,23 +1,13 @@
-import { execFile, spawn } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import t from 'tap';
 import { z } from 'zod';
 import { packageRoot } from '../../src/base/package_root.js';
 import { harperPackage } from '../../src/storage/rocksdb/harper_module.js';
-import { registryEnv } from './registry_env.js';
+import { buildOnce } from './build_once.js';
+import { npmInstall, runSetupCommand } from './setup_command.js';
 
 /*
  * Runs test files a second time, on the harper binding. npm does not install that binding under Node.js 20,
@@ -25,7 +15,6 @@ import { registryEnv } from './registry_env.js';
  * runs reuse them. Only the child processes of runFile() use them.
  */
 const nodeVersion = '24.24.0';
-const run = promisify(execFile);
 
 t.setTimeout(1_190_000);
 
@@ -33,15 +22,15 @@ t.setTimeout(1_190_000);
 const nodePackage = `node-${process.platform === 'darwin' && process.arch === 'arm64' ? 'bin-' : ''}${process.platform}-${process.arch}`;
 const nodePath = `node/node_modules/${nodePackage}/bin/node`;
 
-async function npmInstall(cwd: string, dependencies: object, env: NodeJS.ProcessEnv): Promise<void> {
+async function installDependencies(cwd: string, dependencies: object, env?: NodeJS.ProcessEnv): Promise<void> {
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ private: true, dependencies }));
-  await run('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], { cwd, env });
+  await npmInstall(cwd, [], env);
 }
 
 async function installNode(directory: string): Promise<void> {
   const cwd = join(directory, 'node');
   mkdirSync(cwd);
-  await npmInstall(cwd, { [nodePackage]: nodeVersion }, registryEnv);
+  await installDependencies(cwd, { [nodePackage]: nodeVersion });
 }
 
 /**
@@ -55,32 +44,17 @@ async function installBinding(directory: string): Promise<void> {
   const manifest = z.object({ optionalDependencies: z.record(z.string(), z.string()) });
   const { optionalDependencies } = manifest.parse(JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')));
   const path = `${dirname(join(directory, nodePath))}${delimiter}${process.env['PATH'] ?? ''}`;
-  await npmInstall(cwd, { [harperPackage]: optionalDependencies[harperPackage] }, { ...registryEnv, PATH: path });
+  await installDependencies(cwd, { [harperPackage]: optionalDependencies[harperPackage] }, { PATH: path });
   // npm does not fail if the download of an optional dependency does, and the binary is one.
   const check = ['--eval', `require('${harperPackage}')`];
-  await run(join(directory, nodePath), check, { cwd });
+  await runSetupCommand(join(directory, nodePath), check, { cwd });
 }
 
-/** Returns the directory of the installation. */
-async function install(): Promise<string> {
-  const lock = readFileSync(join(packageRoot, 'package-lock.json'));
-  const cache = join(packageRoot, '.build', 'harper');
-  const directory = join(cache, `${nodeVersion}-${createHash('sha256').update(lock).digest('hex').slice(0, 8)}`);
-  if (existsSync(directory)) return directory;
-  mkdirSync(cache, { recursive: true });
-  // The installation is renamed when it is complete, so that an interrupted one is never used.
-  const staging = mkdtempSync(join(cache, 'staging-'));
-  try {
-    await installNode(staging);
-    await installBinding(staging);
-    if (!existsSync(directory)) renameSync(staging, directory);
-    return directory;
-  } finally {
-    rmSync(staging, { recursive: true, force: true });
-  }
-}
-
-const installation = await install();
+const lockFile = readFileSync(join(packageRoot, 'package-lock.json'), 'utf8');
+const installation = await buildOnce(`harper/${nodeVersion}`, [lockFile], async (directory) => {
+  await installNode(directory);
+  await installBinding(directory);
+});
 const node = join(installation, nodePath);
 export const withBothBindings = {
   ...process.env,
