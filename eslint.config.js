@@ -100,6 +100,11 @@ const forbiddenPackages = [
   },
 }));
 
+const plainTestdir = {
+  selector: 'CallExpression[callee.property.name="testdir"]',
+  message: 'Use testDirectory(), which removes the directory only after the teardown functions.',
+};
+
 const javaScript = '**/*.{js,mjs,cjs}';
 const javaScriptRules = [
   'eqeqeq',
@@ -220,7 +225,7 @@ export default tseslint.config(
       'max-lines-per-function': ['error', { max: 250, skipBlankLines: true, skipComments: true }],
     },
   },
-  { files: ['test/**/*.ts'], rules: { 'no-restricted-syntax': ['error', ...looseAssertions] } },
+  { files: ['test/**/*.ts'], rules: { 'no-restricted-syntax': ['error', ...looseAssertions, plainTestdir] } },
   {
     files: ['src/**/*.ts', 'store/**/*.ts', 'placement/**/*.ts'],
     // Pure folders have stricter rules.

@@ -2,9 +2,10 @@ import { chmodSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:
 import { join } from 'node:path';
 import t from 'tap';
 import { replaceFile } from '../../src/base/replace_file.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.test('a failed write leaves the old file, and no other', async (t) => {
-  const directory = t.testdir({ file: 'old' });
+  const directory = testDirectory(t, { file: 'old' });
   async function* failing(): AsyncGenerator<string> {
     yield 'half';
     await Promise.reject(new Error('the store is down'));
@@ -15,7 +16,7 @@ t.test('a failed write leaves the old file, and no other', async (t) => {
 });
 
 t.test('a file keeps its permissions and the links to it, and a new one gets the given mode', async (t) => {
-  const directory = t.testdir({ file: 'old', link: t.fixture('symlink', 'file') });
+  const directory = testDirectory(t, { file: 'old', link: t.fixture('symlink', 'file') });
   const [file, link, fresh] = [join(directory, 'file'), join(directory, 'link'), join(directory, 'fresh')];
   chmodSync(file, 0o664);
   for (const path of [link, fresh]) await replaceFile(path, 'new', { mode: 0o600 });

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 // This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);
@@ -36,7 +37,7 @@ t.test('the application benchmark runs the selected scenarios against another ch
 });
 
 t.test('the comparison explains how to install a missing etcd or Go', async (t) => {
-  const PATH = t.testdir();
+  const PATH = testDirectory(t);
   assertMatch(t, await bench('compare', { PATH }), { code: 2, output: /etcd is not on the PATH.*conda-forge etcd/ });
   writeFileSync(join(PATH, 'etcd'), '', { mode: 0o755 });
   assertMatch(t, await bench('compare', { PATH }), { code: 2, output: /Go cannot be run.*Install Go/ });

@@ -6,6 +6,7 @@ import t from 'tap';
 import { startRevisionTarget } from '../../bench/support/peers/revision_target.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertRejects } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 // This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);
@@ -15,8 +16,8 @@ const options = { shards: 1, clients: 1 };
 /**
  * Creates a repository whose first revision has a target that echoes its options. The second has no target.
  */
-function repository(owner: Pick<typeof t, 'testdir'>): string {
-  const directory = owner.testdir({ node_modules: {}, tmp: {} });
+function repository(owner: Pick<typeof t, 'testdir' | 'teardown'>): string {
+  const directory = testDirectory(owner, { node_modules: {}, tmp: {} });
   const git = (...args: string[]): unknown => execFileSync('git', ['-C', directory, ...args]);
   const commit = (name: string, files: Record<string, string>): void => {
     for (const [path, content] of Object.entries(files)) {
@@ -58,7 +59,7 @@ t.test('builds a revision separately, runs it with its own client, and cleans up
 });
 
 t.test('an interrupted benchmark leaves no files', async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   const args = [join(packageRoot, 'dist/bench/main.js'), 'put', '--shards', '1', '--runs', '1000'];
   const bench = spawn(process.execPath, args, { env: { ...process.env, TMPDIR: directory }, cwd: packageRoot });
   const ended = new Promise((resolve) => bench.once('exit', resolve));

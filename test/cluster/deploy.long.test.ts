@@ -9,6 +9,7 @@ import { certificatePaths, writeCertificates } from '../../src/tools/certificate
 import { packageRoot } from '../../src/base/package_root.js';
 import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { eventually } from './support.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /*
  * Runs the samples in deploy/ with their own command lines, environments and files. Only host names and paths
@@ -73,7 +74,7 @@ t.test(
   'compose.yaml creates a TLS cluster that is reachable only from this machine',
   { skip: elsewhere },
   async (t) => {
-    const directory = t.testdir();
+    const directory = testDirectory(t);
     const text = await readFile(join(packageRoot, 'deploy/compose.yaml'), 'utf8');
     const { services } = parse(text, { merge: true }) as { services: Readonly<Record<string, Service>> };
     const names = Object.keys(services).filter((name) => name !== 'certificates');
@@ -108,7 +109,7 @@ t.test(
 );
 
 t.test('the systemd units run the sample configurations with TLS', { skip: elsewhere }, async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   const addresses = [1, 2, 3].map((machine) => `${network}.${20 + machine}`);
   const certificates = join(directory, 'certs');
   await writeCertificates({ directory: certificates, hosts: addresses, users: ['admin'], days: 1 });

@@ -8,6 +8,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { assertMatch } from '../support/assertions.js';
 import { eventually } from './support.js';
+import { testDirectory } from '../support/test_directory.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(480_000);
@@ -34,7 +35,7 @@ async function serve(name: string, flags: string[], clockErrorMs = 0) {
   throw new Error(`${name} exited before it was ready`);
 }
 
-const directory = t.testdir();
+const directory = testDirectory(t);
 const { address: placement } = await serve('skerry-placement', [
   ...['--member-id', '1', '--members', '1=127.0.0.1:0', '--data-dir', join(directory, 'placement')],
   ...['--metrics-address', '', '--dashboard-address', ''],

@@ -12,6 +12,7 @@ import { Format1Sessions } from '../../src/compat/format1/sessions.js';
 import { format1StagedSnapshot } from '../../src/compat/format1/staged_snapshot.js';
 import { collect } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /**
  * Compares the reader of directory format 1 with the code of 45cd09f, in states that a crash rarely leaves.
@@ -103,14 +104,14 @@ t.test('a staged snapshot is read', requiresRelease('45cd09f'), async (t) => {
     descriptor: Buffer.from('shard'),
     formatVersion: 1,
   };
-  const writer = await old.StagedFileWriter.create(new NodeDisk(), t.testdir(), 'staged', header);
+  const writer = await old.StagedFileWriter.create(new NodeDisk(), testDirectory(t), 'staged', header);
   const chunks = [Buffer.from('first'), Buffer.alloc(100_000, 7)];
   for (const chunk of chunks) await writer.write(chunk);
   t.strictSame(await collect(format1StagedSnapshot((await writer.finish()).path).read()), chunks);
 });
 
 t.test('a range delete that a crash interrupted is completed', async (t) => {
-  const path = t.testdir();
+  const path = testDirectory(t);
   mkdirSync(join(path, 'engine'));
   const { binding } = await loadBinding(['nxtedition']);
   const db = await binding.open({ path: join(path, 'engine') });

@@ -10,6 +10,7 @@ import { describeFiles, type Entries, salvageAndRead } from '../tools/salvage/su
 import { assertMatch } from '../support/assertions.js';
 import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /** A cluster of 45cd09f is filled, killed and migrated as docs/upgrading.md describes. */
 
@@ -64,7 +65,7 @@ async function fill(client: current.SkerryClient, round: number): Promise<void> 
 t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t) => {
   const released = await buildRelease('45cd09f');
   const old = await importEntry(released);
-  const files = t.testdir();
+  const files = testDirectory(t);
   let root = released;
   const cluster = await clusterFor(t, { placementFlags, root: () => root });
   const servers = [...cluster.stores, ...cluster.placements];

@@ -5,11 +5,12 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { listExports, listTypes } from './support/library_surface.js';
 import { listAlerts, listCommands, listOutputs, listSettings } from './support/program_surface.js';
 import { buildRelease, readManifest, type Release, requiresRelease, surfaceReleases } from './support/releases.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /** Everything that a release offered must still exist (docs/upgrading.md). Add an alias; do not remove. */
 
 t.setTimeout(570_000);
-const scratch = t.testdir();
+const scratch = testDirectory(t);
 
 type Surface = Readonly<Record<string, readonly string[]>>;
 

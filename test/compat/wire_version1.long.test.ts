@@ -10,6 +10,7 @@ import { clusterFor } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.setTimeout(480_000);
 
@@ -122,7 +123,7 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
   });
 
   await t.test('the current command imports an export of the old command', async (t) => {
-    const file = join(t.testdir(), 'export.jsonl');
+    const file = join(testDirectory(t), 'export.jsonl');
     const client = await SkerryClient.connect({ ...connection, keyspace: 'ordered' });
     t.teardown(() => client.close());
     const value = Buffer.from([0, 255]);

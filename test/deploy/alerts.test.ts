@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parse, stringify } from 'yaml';
 import { packageRoot } from '../../src/base/package_root.js';
+import { testDirectory } from '../support/test_directory.js';
 
 const skip = spawnSync('promtool', ['--version']).error === undefined ? false : 'there is no promtool on the PATH';
 
@@ -35,7 +36,7 @@ t.test('the queries of the Grafana dashboard are valid', { skip }, async (t) => 
   const { panels } = JSON.parse(read('deploy/grafana/skerry.json')) as { panels: { targets?: { expr: string }[] }[] };
   const queries = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
   const rules = queries.map((query, n) => ({ record: `query_${n}`, expr: query.replaceAll('$__rate_interval', '1m') }));
-  const directory = t.testdir({ 'queries.yml': stringify({ groups: [{ name: 'grafana', rules }] }) });
+  const directory = testDirectory(t, { 'queries.yml': stringify({ groups: [{ name: 'grafana', rules }] }) });
   t.ok(rules.length > 50);
   t.equal(promtool('check', 'rules', join(directory, 'queries.yml')), '');
 });

@@ -7,6 +7,7 @@ import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.setTimeout(180_000);
 
@@ -178,7 +179,7 @@ function startPod(server: string, index: number, folder: string, settings: strin
 }
 
 t.test('a member that lost its volume joins the other members, which start as before', { skip }, async (t) => {
-  const folder = t.testdir();
+  const folder = testDirectory(t);
   writeFileSync(join(folder, 'node'), `#!/bin/sh\nenv; exec ${process.execPath} "$@" --check`, { mode: 0o755 });
   const [first, second] = [1, 2].map((index) => startPod('placement', index, folder, 'placement.joined={2}'));
   assertMatch(t, first, { status: 0, stdout: /^SKERRY_PLACEMENT_MEMBER_ID=1$/m });
@@ -190,7 +191,7 @@ t.test('a member that lost its volume joins the other members, which start as be
 });
 
 t.test('a store ends its maintenance as soon as placement responds', { skip }, async (t) => {
-  const folder = t.testdir();
+  const folder = testDirectory(t);
   // Placement responds on the third attempt.
   const node = `#!/bin/sh
     echo "$*"
@@ -271,7 +272,7 @@ t.test(
   'a pod with a new template is ready once the cluster is, and a restarted pod once its own replicas are',
   { skip },
   async (t) => {
-    const folder = t.testdir();
+    const folder = testDirectory(t);
     writeFileSync(join(folder, 'node'), '#!/bin/sh\n[ "$2 $3" = "cluster wait" ] && exit "$WAIT_CODE"', {
       mode: 0o755,
     });
@@ -315,7 +316,7 @@ t.test(
 
 t.test('a pod with several stores drains, probes and monitors each of them', { skip }, async (t) => {
   const settings = 'tls.insecure=true,store.processes=3,serviceMonitor.enabled=true';
-  const folder = t.testdir();
+  const folder = testDirectory(t);
   const program = `[ "$1" = bin/skerry.js ] && exec echo "$@"\nenv; exec ${process.execPath} "$@" --check`;
   writeFileSync(join(folder, 'node'), `#!/bin/sh\n${program}`, { mode: 0o755 });
   const { status, stdout } = startPod('store', 0, folder, 'store.processes=3,zones=false,store.redis=true');

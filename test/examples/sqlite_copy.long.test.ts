@@ -9,6 +9,7 @@ import { connect } from '../../src/client/index.js';
 import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import { type Ended, runSkerry } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /** The history commands and examples/sqlite_copy.js, against real processes. */
 
@@ -50,7 +51,7 @@ await t.test('history is turned on from the command line, and kv changes prints 
 });
 
 await t.test('sqlite_copy applies each change exactly once, although it and a store are killed', async (t) => {
-  const file = `${t.testdir()}/orders.db`;
+  const file = `${testDirectory(t)}/orders.db`;
   let program: ChildProcess | undefined;
   t.teardown(() => program?.kill('SIGKILL'));
   /** Runs the example until it has applied this many changes, and kills it. */

@@ -5,13 +5,14 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { certificatePaths, writeCertificates } from '../../src/tools/certificates/certificates.js';
 import { hosts, users } from '../net/tls/support/unusual_names.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /* `npm run interop` checks Skerry's certificates with Go. */
 
 const timeout = 1_800_000;
 t.setTimeout(timeout);
 const run = promisify(execFile);
-const root = t.testdir();
+const root = testDirectory(t);
 
 await t.test('Go accepts the certificates of skerry cert', { timeout }, async (t) => {
   const directory = join(root, 'certs');

@@ -10,6 +10,7 @@ import { BatchWriteRequest, KvService } from '../../src/net/gen/skerry/v1/kv.js'
 import { GuardedWorld } from '../access/support/guarded_world.js';
 import { keyspaceName } from '../sim/workload.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.test('logs administrative calls with their user, including rejected ones, without keys or hashes', async (t) => {
   const guarded = await GuardedWorld.start();
@@ -97,7 +98,7 @@ t.test('logs range deletes and keyspace drops with their user, without keys', as
 });
 
 t.test('a log file may be renamed at any time', async (t) => {
-  const path = join(t.testdir(), 'audit.jsonl');
+  const path = join(testDirectory(t), 'audit.jsonl');
   const audit = auditTo(path, silentLogger);
   const entry: AuditEntry = { time: '', user: 'ada', token: 1, call: 'Admin.SplitShard', request: {}, outcome: 'ok' };
   audit(entry);

@@ -9,12 +9,13 @@ import t from 'tap';
 import { exitCodes } from '../../src/base/config/exit_codes.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 // This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
 /** These tests run the real `skerry-placement` command. */
-const directory = t.testdir();
+const directory = testDirectory(t);
 
 function run(flags: readonly string[], environment: Record<string, string> = {}): ChildProcess {
   return spawn(process.execPath, [join(packageRoot, 'bin', 'skerry-placement.js'), ...flags], {

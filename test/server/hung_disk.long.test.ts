@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../tools/cli/support/run_skerry.js';
+import { testDirectory } from '../support/test_directory.js';
 
 // The timeout only detects hangs.
 t.setTimeout(120_000);
@@ -13,7 +14,7 @@ async function start(
   knowledge: 'stalled' | 'unaware',
   prefix: readonly string[] = [],
 ): Promise<ChildProcessWithoutNullStreams> {
-  const fifo = join(t.testdir(), 'fifo');
+  const fifo = join(testDirectory(t), 'fifo');
   execFileSync('mkfifo', [fifo]);
   const [command, ...args] = [
     ...prefix,

@@ -8,12 +8,13 @@ import { AdminClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
 t.test('a startup error is one plain line, with the same exit code for both servers', async (t) => {
-  const directory = t.testdir({ file: '' });
+  const directory = testDirectory(t, { file: '' });
   const cases: [string, string[], number][] = [
     ['a directory below a file', ['--data-dir', join(directory, 'file', 'x')], exitCodes.failure],
     ['an address that is none', ['--data-dir', join(directory, 'none'), '--address', 'no host:0'], exitCodes.usage],
@@ -36,7 +37,7 @@ t.test('a startup error is one plain line, with the same exit code for both serv
 
 t.test('a server shuts down gracefully on request, and its log is readable by people and programs', async (t) => {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
-    const flags = ['--member-id', '1', '--members', '1=127.0.0.1:0', '--data-dir', join(t.testdir(), 'data')];
+    const flags = ['--member-id', '1', '--members', '1=127.0.0.1:0', '--data-dir', join(testDirectory(t), 'data')];
     const server = spawn(process.execPath, [join(packageRoot, 'bin/skerry-placement.js'), ...flags]);
     server.stdout.once('data', () => server.kill(signal));
     const { code, stderr } = await ended(server);
@@ -49,7 +50,7 @@ t.test('a server shuts down gracefully on request, and its log is readable by pe
 
 t.test('a server keeps running when its standard output is closed', async (t) => {
   const [port = 0] = await freePorts(1);
-  const flags = ['--member-id', '1', '--members', `1=127.0.0.1:${port}`, '--data-dir', join(t.testdir(), 'data')];
+  const flags = ['--member-id', '1', '--members', `1=127.0.0.1:${port}`, '--data-dir', join(testDirectory(t), 'data')];
   const server = spawn(process.execPath, [
     join(packageRoot, 'bin/skerry-placement.js'),
     ...flags,

@@ -6,6 +6,7 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { certificatePaths, writeCertificates } from '../../src/tools/certificates/certificates.js';
 import { isLoopback, requireName, securityProblems, loadServerTls } from '../../src/server/tls_settings.js';
 import { assertMatch, assertThrows } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 const without = { requireCertificate: true, minVersion: '1.3' as const };
 const files = { cert: 'c', key: 'k', ca: 'a' };
@@ -28,7 +29,7 @@ t.test('incomplete TLS settings are rejected for any address', async (t) => {
 });
 
 t.test('a server does not start with a certificate that its peers would reject', async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   await writeCertificates({ directory, hosts: ['127.0.0.1', '*.stores.example.net'], users: [], days: 1 });
   const tls = { ...without, ...certificatePaths(directory, 'store'), ca: join(directory, 'ca.pem') };
   const ours = loadServerTls({ tls, insecure: false }, 'store', nodeRuntime(), silentLogger);

@@ -3,13 +3,14 @@ import { tableBytesPerCacheByteMax } from '../../src/storage/limits.js';
 import { nxteditionBinding } from '../../src/storage/rocksdb/nxtedition_binding.js';
 import { importNxtedition, type NativeDatabase } from '../../src/storage/rocksdb/nxtedition_module.js';
 import { loadTestedBinding } from './tested_binding.js';
+import { testDirectory } from '../support/test_directory.js';
 
 const { name } = await loadTestedBinding();
 const skip = name !== 'nxtedition' && 'only nxtedition can keep indexes in the cache';
 
 t.test('indexes and filters are in the block cache, unless it is too small for them', { skip }, async (t) => {
   const native = await importNxtedition();
-  const path = t.testdir();
+  const path = testDirectory(t);
   let handle: NativeDatabase;
   const binding = nxteditionBinding(
     Object.create(native, { db_init: { value: (at: string) => (handle = native.db_init(at)) } }) as typeof native,

@@ -8,9 +8,10 @@ import { keyAfter } from '../../src/model/encoded_key.js';
 import { copyReadableRows } from '../../src/storage/rocksdb/readable_rows.js';
 import { isLost, markCorrupt, readLostRows, rebuildIfCorrupt } from '../../src/storage/rocksdb/rebuild.js';
 import { loadTestedBinding } from './tested_binding.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.test('the record of lost rows, and its name, are synced before the new database replaces the old one', async (t) => {
-  const path = join(t.testdir({ engine: { LOST: '61\n62' } }), 'engine');
+  const path = join(testDirectory(t, { engine: { LOST: '61\n62' } }), 'engine');
   const { binding } = await loadTestedBinding();
   markCorrupt(path);
   const { openSync, fsyncSync, renameSync } = fs;
@@ -41,7 +42,7 @@ t.test('the record of lost rows, and its name, are synced before the new databas
 });
 
 t.test('a rebuild keeps the rows between corrupt places', async (t) => {
-  const path = join(t.testdir({ engine: {} }), 'engine');
+  const path = join(testDirectory(t, { engine: {} }), 'engine');
   const { binding } = await loadTestedBinding();
   const open = (at: string) => binding.open({ path: at, compression: false });
   const keys = Array.from({ length: 3_000 }, (_, i) => dataKey(1 + (i % 2), Buffer.from(`key${i}`)));

@@ -5,12 +5,13 @@ import { must } from '../../src/base/assert.js';
 import { infoLogBytesMax, oldInfoLogsMax } from '../../src/storage/limits.js';
 import { trimInfoLogs } from '../../src/storage/rocksdb/info_log.js';
 import { loadTestedBinding } from './tested_binding.js';
+import { testDirectory } from '../support/test_directory.js';
 
 const { binding } = await loadTestedBinding();
 const listLogs = (path: string): string[] => readdirSync(path).filter((name) => name.startsWith('LOG'));
 
 t.test('a warning of RocksDB reaches its log', async (t) => {
-  const directory = t.testdir({ running: {}, crashed: {} });
+  const directory = testDirectory(t, { running: {}, crashed: {} });
   const [running, path] = [join(directory, 'running'), join(directory, 'crashed')];
   const db = await binding.open({ path: running });
   const batch = db.newBatch();
@@ -31,13 +32,13 @@ t.test('a warning of RocksDB reaches its log', async (t) => {
 });
 
 t.test('only a few logs of earlier starts are kept', async (t) => {
-  const path = t.testdir();
+  const path = testDirectory(t);
   for (let i = 0; i < 2 * oldInfoLogsMax; i++) await (await binding.open({ path })).close();
   t.ok(listLogs(path).length > 1 && listLogs(path).length <= oldInfoLogsMax + 1, listLogs(path).join());
 });
 
 t.test('a log that keeps growing takes bounded space, and its latest lines are kept', async (t) => {
-  const path = t.testdir();
+  const path = testDirectory(t);
   writeFileSync(join(path, 'CURRENT'), '');
   const log = openSync(join(path, 'LOG'), 'w');
   t.teardown(() => closeSync(log));

@@ -7,6 +7,7 @@ import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { readSavedSizes, savedSizesName, SizeSaver } from '../../src/storage/rocksdb/saved_sizes.js';
 import { bytes, none } from './contract_support.js';
 import { testedBinding } from './tested_binding.js';
+import { testDirectory } from '../support/test_directory.js';
 
 const rowCount = 5 * sizeSliceRows;
 
@@ -30,13 +31,13 @@ const estimateOnce = (path: string): Promise<RangeSize> =>
   withEngine(path, (engine) => engine.approximateSize(none, none));
 
 t.test('the first estimate is complete in a new database and after a restart', async (t) => {
-  const path = t.testdir();
+  const path = testDirectory(t);
   const sizes = [await withEngine(path, fill), await estimateOnce(path)];
   for (const { complete, keys } of sizes) t.ok(complete && keys > rowCount / 2 && keys < 2 * rowCount, `${keys} keys`);
 });
 
 t.test('without an intact file, the rows are counted', async (t) => {
-  const path = t.testdir();
+  const path = testDirectory(t);
   const file = join(path, savedSizesName);
   await withEngine(path, fill);
   const intact = readFileSync(file);
@@ -50,14 +51,14 @@ t.test('without an intact file, the rows are counted', async (t) => {
 });
 
 t.test('a new database ignores the file of a former one', async (t) => {
-  const directory = t.testdir({ former: {}, fresh: {} });
+  const directory = testDirectory(t, { former: {}, fresh: {} });
   await withEngine(join(directory, 'former'), fill);
   copyFileSync(join(directory, 'former', savedSizesName), join(directory, 'fresh', savedSizesName));
   t.strictSame(await estimateOnce(join(directory, 'fresh')), { bytes: 0, keys: 0, complete: true });
 });
 
 t.test('sizes are saved at intervals and only after changes, and a failed save is repeated', async (t) => {
-  const directory = join(t.testdir(), 'engine');
+  const directory = join(testDirectory(t), 'engine');
   const file = join(directory, savedSizesName);
   const buckets = [
     { start: none, keys: 1.5, bytes: 2 ** 40, complete: true },

@@ -4,9 +4,10 @@ import t from 'tap';
 import { StoreDirectoryError } from '../../store/directory_errors.js';
 import { StoreDirectory } from '../../store/store_directory.js';
 import { assertMatch, assertThrows } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.test('a new directory gets a persistent identity and counts its starts', async (t) => {
-  const path = join(t.testdir(), 'data');
+  const path = join(testDirectory(t), 'data');
   const first = StoreDirectory.open(path);
   assertMatch(t, first.identity, { formatVersion: 2, clusterId: 0, storeId: 0, incarnation: 1 });
   t.equal(statSync(path).mode & 0o777, 0o700, 'other users of the machine cannot read it');
@@ -19,7 +20,7 @@ t.test('a new directory gets a persistent identity and counts its starts', async
 });
 
 t.test('a directory that is open is rejected, also within one process', async (t) => {
-  const path = join(t.testdir(), 'data');
+  const path = join(testDirectory(t), 'data');
   const open = StoreDirectory.open(path);
   assertThrows(t, () => StoreDirectory.open(path), {
     name: 'StoreDirectoryError',
@@ -30,7 +31,7 @@ t.test('a directory that is open is rejected, also within one process', async (t
 });
 
 t.test('a lock is stale if its process has exited or its pid has been reused', async (t) => {
-  const path = join(t.testdir(), 'data');
+  const path = join(testDirectory(t), 'data');
   StoreDirectory.open(path).close();
   for (const content of ['999999999 123\n', `${process.ppid} 1\n`, `${process.pid} 1\n`, 'nonsense\n']) {
     writeFileSync(join(path, 'lock'), content);
@@ -40,7 +41,7 @@ t.test('a lock is stale if its process has exited or its pid has been reused', a
 });
 
 t.test('an unknown format version or a corrupt identity is rejected with advice', async (t) => {
-  const path = join(t.testdir(), 'data');
+  const path = join(testDirectory(t), 'data');
   StoreDirectory.open(path).close();
   const identity = JSON.parse(readFileSync(join(path, 'identity'), 'utf8')) as object;
   for (const formatVersion of [1, 9]) {
@@ -61,7 +62,7 @@ t.test('an unknown format version or a corrupt identity is rejected with advice'
 t.test(
   'a raised cluster version changes the format, so that a release of version 1 refuses the directory',
   async (t) => {
-    const path = join(t.testdir(), 'data');
+    const path = join(testDirectory(t), 'data');
     const first = StoreDirectory.open(path);
     first.recordClusterVersion({ active: 1, required: 1 });
     t.equal(first.identity.formatVersion, 2, 'a rollback is still possible');

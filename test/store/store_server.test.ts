@@ -28,6 +28,7 @@ import { StoreServer } from '../../store/store_server.js';
 import { call } from '../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { anyKeys } from './support/watching_client.js';
+import { testDirectory } from '../support/test_directory.js';
 
 const clusterId = 4711;
 
@@ -139,7 +140,7 @@ t.test(
     const placement = new PlacementStub();
     await placement.start();
     t.teardown(() => placement.close());
-    const dataDir = join(t.testdir(), 'store');
+    const dataDir = join(testDirectory(t), 'store');
     const first = await startStore(placement, dataDir);
     assertMatch(t, placement.registrations[0], {
       clusterId,
@@ -222,7 +223,7 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   const placement = new PlacementStub();
   await placement.start();
   t.teardown(() => placement.close());
-  const root = t.testdir();
+  const root = testDirectory(t);
   const dataDir = join(root, 'store');
   const { server, fatals } = await startStore(placement, dataDir);
   await assertRejects(t, startStore(placement, dataDir), StoreDirectoryError);
@@ -283,7 +284,7 @@ t.test(
     const members = [{ memberId: 1, address: `127.0.0.1:${elsewhere.port}` }];
     placement.memberList = MemberList.create({ version: 1, members });
     await placement.start();
-    const dataDir = join(t.testdir(), 'store');
+    const dataDir = join(testDirectory(t), 'store');
     const first = await startStore(placement, dataDir);
     await placement.waitForFrame((frame) => frame.store?.membersVersion === 1);
     await first.server.close();
@@ -314,7 +315,7 @@ t.test('a server may listen on a wildcard address but not advertise it', async (
 });
 
 t.test('a store that is starting or waits for placement can be stopped, and releases its directory', async (t) => {
-  const values = { placement: ['127.0.0.1:1'], data_dir: join(t.testdir(), 'store') };
+  const values = { placement: ['127.0.0.1:1'], data_dir: join(testDirectory(t), 'store') };
   for (const delayMs of [null, 0, 200]) {
     const server = new StoreServer({
       config: configOf(values),

@@ -71,7 +71,8 @@ export const withHarper = {
 
 /** Runs a file below test/ as a subtest. */
 export function runFile(name: string, env: NodeJS.ProcessEnv): void {
-  const args = ['--import', './scripts/test_setup.js', join('dist/test', name.replace(/\.ts$/, '.js'))];
+  // Tap names directories after the arguments, and the file may be running on the other binding.
+  const args = ['--import', './scripts/test_setup.js', join('dist/test', name.replace(/\.ts$/, '.js')), 'harper'];
   // t.spawn() would record coverage in all descendants, which is slow and exceeds file size limits in tests.
   void t.test(name, { timeout: 1_190_000 }, async (t) => {
     const child = spawn(node, args, { cwd: packageRoot, env, stdio: ['ignore', 'pipe', 'inherit'] });

@@ -1,11 +1,12 @@
 import t from 'tap';
 import { assertRejects } from './assertions.js';
 import { runSetupCommand } from './setup_command.js';
+import { testDirectory } from './test_directory.js';
 
 t.test('a command that hangs is reported and started again', async (t) => {
   const reported = t.capture(console, 'error');
   const script = 'if [ -e tried ]; then echo done; else : >tried; exec sleep 600; fi';
-  t.equal(await runSetupCommand('sh', ['-c', script], { cwd: t.testdir(), timeout: 5_000 }), 'done\n');
+  t.equal(await runSetupCommand('sh', ['-c', script], { cwd: testDirectory(t), timeout: 5_000 }), 'done\n');
   t.equal(reported().length, 1);
 });
 

@@ -3,6 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { startCluster } from '../../src/testing/index.js';
 import { assertRejects } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 t.setTimeout(300_000);
 
@@ -14,7 +15,7 @@ async function servers(): Promise<number> {
 }
 
 t.test('a process cluster survives faults and leaves no processes or files behind', async (t) => {
-  const temporary = t.testdir({});
+  const temporary = testDirectory(t, {});
   t.intercept(process, 'env', { value: { ...process.env, TMPDIR: temporary } });
   {
     await using cluster = await startCluster({ processes: true, keyspace: { splitKeys: ['m'] } });

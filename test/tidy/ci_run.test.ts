@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
+import { testDirectory } from '../support/test_directory.js';
 
 /** Shell code that stands in for each stage of .ci/run. */
 const passing = {
@@ -16,7 +17,7 @@ const passing = {
 
 /** Runs .ci/run with the real README, in a directory where npm, node and the installer are stand-ins. */
 function runCi(t: Test, changed: Partial<typeof passing>): { status: number | null; lines: string[] } {
-  const root = t.testdir();
+  const root = testDirectory(t);
   const { tools, ci, test, check, long } = { ...passing, ...changed };
   mkdirSync(join(root, 'bin'));
   for (const file of ['.ci/run', 'README.md']) cpSync(join(packageRoot, file), join(root, file));

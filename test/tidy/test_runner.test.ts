@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
+import { testDirectory } from '../support/test_directory.js';
 
 interface Scheduler {
   readonly groupFiles: (files: readonly string[]) => string[][];
@@ -71,7 +72,7 @@ t.test('quick files share processes in a fixed order, and each long file has its
 function runFiles(t: Test, code: Readonly<Record<string, string>>): { status: number | null; stdout: string } {
   const files = (end: string, prefix: string): Record<string, string> =>
     Object.fromEntries(Object.entries(code).map(([name, text]) => [`${name}.test.${end}`, `${prefix}${text}`]));
-  const cwd = t.testdir({
+  const cwd = testDirectory(t, {
     'package.json': '{ "type": "module" }',
     test: files('ts', ''),
     dist: { test: files('js', "import t from 'tap';\n") },

@@ -8,6 +8,7 @@ import { ConfigError, configKeys, isServiceLink } from '../../../src/base/config
 import { addConfigFlags, loadConfig } from '../../../src/base/config/load_config.js';
 import { storeConfigSchema } from '../../../store/store_config.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const schema = z.object({
   dataDir: z.string().min(1).describe('Where the data lives'),
@@ -43,7 +44,9 @@ t.test('a key has one spelling each for file, environment and flag', async (t) =
 
 t.test('the order of precedence is flag, environment, file, default', async (t) => {
   const file = join(
-    t.testdir({ 'store.yaml': 'data_dir: /file\nplacement: [p1, p2]\nraft: { tick_ms: 1, election_ticks: 3 }\n' }),
+    testDirectory(t, {
+      'store.yaml': 'data_dir: /file\nplacement: [p1, p2]\nraft: { tick_ms: 1, election_ticks: 3 }\n',
+    }),
     'store.yaml',
   );
   const config = load(['--config', file, '--data-dir', '/flag'], {
@@ -61,7 +64,7 @@ t.test('the order of precedence is flag, environment, file, default', async (t) 
 });
 
 t.test('the environment may name the file', async (t) => {
-  const file = join(t.testdir({ 'a.yaml': 'data_dir: /a\nplacement: [p]\n' }), 'a.yaml');
+  const file = join(testDirectory(t, { 'a.yaml': 'data_dir: /a\nplacement: [p]\n' }), 'a.yaml');
   t.equal(load([], { SKERRY_STORE_CONFIG: file }).dataDir, '/a');
 });
 
@@ -74,7 +77,7 @@ t.test('lists, maps and booleans can be written as flags', async (t) => {
 
 t.test('an unknown key in the file is rejected with a suggestion', async (t) => {
   const file = join(
-    t.testdir({ 'a.yaml': 'data_dirr: x\nVERBOSE: true\nraft: { tick_m: 1 }\nnonsense_altogether: 1\n' }),
+    testDirectory(t, { 'a.yaml': 'data_dirr: x\nVERBOSE: true\nraft: { tick_m: 1 }\nnonsense_altogether: 1\n' }),
     'a.yaml',
   );
   t.strictSame(
@@ -146,7 +149,7 @@ t.test('the error for a missing key lists the ways to set it', async (t) => {
 });
 
 t.test('errors and warnings about YAML never quote a value, which may be a passphrase', async (t) => {
-  const file = join(t.testdir(), 'store.yaml');
+  const file = join(testDirectory(t), 'store.yaml');
   const warnings = t.capture(process, 'emitWarning');
   for (const value of ['*hunter2', '|hunter2', '>hunter2', '!hunter2', '!x!hunter2 a', '"\\xhunter2"', '{[hunter2]}']) {
     writeFileSync(file, `data_dir: ${value}\n`);
@@ -157,7 +160,7 @@ t.test('errors and warnings about YAML never quote a value, which may be a passp
 });
 
 t.test('a section that is not a mapping, invalid YAML and a missing file are rejected', async (t) => {
-  const dir = t.testdir({ 'a.yaml': 'raft: 7\n', 'b.yaml': 'a: [\n' });
+  const dir = testDirectory(t, { 'a.yaml': 'raft: 7\n', 'b.yaml': 'a: [\n' });
   t.match(problemsOf(() => load(['--config', join(dir, 'a.yaml')]))[0], /raft must be a mapping/);
   t.match(problemsOf(() => load(['--config', join(dir, 'b.yaml')]))[0], /cannot read the configuration file/);
   t.match(problemsOf(() => load(['--config', join(dir, 'c.yaml')]))[0], /ENOENT/);
@@ -166,7 +169,7 @@ t.test('a section that is not a mapping, invalid YAML and a missing file are rej
 });
 
 t.test('a file means the same in every encoding and with any line ends', async (t) => {
-  const file = join(t.testdir(), 'store.yaml');
+  const file = join(testDirectory(t), 'store.yaml');
   const text = '# Zürich\ndata_dir: /Müller\nplacement:\n  - p\n';
   const utf16 = (): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le');
   const latin1Comment = Buffer.concat([Buffer.from('# Zürich\n', 'latin1'), Buffer.from(text)]);
@@ -178,7 +181,7 @@ t.test('a file means the same in every encoding and with any line ends', async (
 });
 
 t.test('the error for a mistake in a file names its cause', async (t) => {
-  const file = join(t.testdir(), 'store.yaml');
+  const file = join(testDirectory(t), 'store.yaml');
   const cases: [string | Buffer, RegExp][] = [
     ['raft: { tick_ms: "100" }', /^raft.tick_ms: must be a number, but is quoted text: remove the quotes/],
     ['raft:\n  tick_ms: 1,000', /^raft.tick_ms: must be a number without separators/],

@@ -11,6 +11,7 @@ import { entryFixtures } from './entry_fixtures.js';
 import { ReleasedCluster, tokenCluster } from './released_cluster.js';
 import type { Release } from './releases.js';
 import { serviceFixtures } from './service_fixtures.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /** The records of an export file that have not expired, without revisions, which an import does not keep. */
 function parseExport(text: string): string[] {
@@ -36,7 +37,7 @@ interface Baseline {
  * its directories and restore its backup, and both the current client and the released one read the data.
  */
 export async function checkStoredData(t: Test, { release, stores, newFixtures }: Baseline): Promise<void> {
-  const files = t.testdir();
+  const files = testDirectory(t);
   const [backup, exportFile] = [join(files, 'backup'), join(files, 'main.jsonl')];
   const source = await ReleasedCluster.start(t, release, { stores, redis: true });
   const { writer, released } = source;

@@ -10,6 +10,7 @@ import {
 import { NodeDisk } from '../../../src/consensus/log/node_disk.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 async function stage(disk: MemoryDisk, chunks: readonly Buffer[]): Promise<string> {
   const writer = await StagedFileWriter.create(disk, '/staging', 'a.staged');
@@ -32,7 +33,7 @@ t.test('a finished staged file survives a power cut', async (t) => {
 });
 
 t.test('a borrowed chunk stays intact while the next block is read', async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   const sizes = [0.3, 0.3, 0.6, 1.5, 0.9, 0.2, 0.9, 0.9].map((share) => Math.floor(share * stagedReadBytes));
   const chunks = sizes.map((size, i) => Buffer.alloc(size, i));
   const writer = await StagedFileWriter.create(new NodeDisk(), directory, 'a.staged');

@@ -8,13 +8,14 @@ import { NodeDisk, openReadOnly } from '../../../src/consensus/log/node_disk.js'
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, entry, openLog, readAll } from './support.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /** The reason to skip tests that inspect file descriptors, or false. */
 const noDescriptors = process.platform === 'linux' ? false : 'only Linux shows the flags of open files';
 
 void t.test('NodeDisk writes vectors, reads back, renames and lists', async (t) => {
   const disk = new NodeDisk();
-  const directory = join(t.testdir(), 'a', 'b');
+  const directory = join(testDirectory(t), 'a', 'b');
   t.strictSame(await disk.list(directory), []);
   await disk.makeDirectory(directory);
   await disk.makeDirectory(directory);
@@ -38,7 +39,7 @@ void t.test('NodeDisk writes vectors, reads back, renames and lists', async (t) 
 });
 
 void t.test('a log on a real disk survives reopening, rolling and recycling', async (t) => {
-  const directory = join(t.testdir(), 'log');
+  const directory = join(testDirectory(t), 'log');
   const disk = new NodeDisk();
   const log = await openLog(disk, { segmentBytes: 65_536 }, directory);
   await log.write([create(1), create(2)]);
@@ -58,7 +59,7 @@ void t.test('a log on a real disk survives reopening, rolling and recycling', as
 });
 
 void t.test('a file opened read-only rejects writes', async (t) => {
-  const path = `${t.testdir()}/file`;
+  const path = `${testDirectory(t)}/file`;
   const file = await new NodeDisk().open(path, { create: true });
   await file.write([Buffer.from('kept')], 0);
   await file.close();
@@ -74,7 +75,7 @@ void t.test(
   'a write-through is seen by reads, also after the file was renamed, and may take many buffers',
   async (t) => {
     const disk = new NodeDisk();
-    const directory = t.testdir();
+    const directory = testDirectory(t);
     const file = await disk.open(join(directory, 'f'), { create: true });
     await file.write([Buffer.alloc(64, 0x2e)], 0);
     await disk.rename(join(directory, 'f'), join(directory, 'g'));
@@ -90,7 +91,7 @@ void t.test(
 );
 
 void t.test('a write-through uses O_DSYNC where it is available', { skip: noDescriptors }, async (t) => {
-  const file = await new NodeDisk().open(join(t.testdir(), 'f'), { create: true });
+  const file = await new NodeDisk().open(join(testDirectory(t), 'f'), { create: true });
   const path = join(t.testdirName, 'f');
   const flagsOf = async (): Promise<number[]> => {
     const flags: number[] = [];
@@ -117,7 +118,7 @@ void t.test('a write-through uses O_DSYNC where it is available', { skip: noDesc
 });
 
 void t.test('a read can fill a given buffer and returns only the part that was read', async (t) => {
-  const file = await new NodeDisk().open(join(t.testdir(), 'f'), { create: true });
+  const file = await new NodeDisk().open(join(testDirectory(t), 'f'), { create: true });
   await file.write([Buffer.from('0123456789')], 0);
   const into = Buffer.alloc(16, 0x2e);
   t.equal((await file.read(2, 4, into)).toString(), '2345');
@@ -143,7 +144,7 @@ const disks: readonly [string, () => Disk][] = [
 for (const [name, newDisk] of disks) {
   void t.test(`on ${name}, using or closing a closed file fails instead of hitting another file`, async (t) => {
     const disk = newDisk();
-    const directory = t.testdir();
+    const directory = testDirectory(t);
     for (const writesThrough of [false, true]) {
       const file = await disk.open(join(directory, 'first'), { create: true });
       if (writesThrough) await file.writeThrough([Buffer.from('first')], 0);

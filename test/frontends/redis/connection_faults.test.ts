@@ -12,11 +12,12 @@ import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
 import { followServerSockets } from '../../support/server_sockets.js';
 import { serveRedis } from './support.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const runtime = nodeRuntime();
 
 t.test('the socket of a rejected client is released although its commands were never read', async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: [], days: 1 });
   const ca = certificatePaths(directory, 'ca').cert;
   const settings = {

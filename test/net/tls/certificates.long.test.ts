@@ -9,6 +9,7 @@ import { certificatePaths, writeCertificates } from '../../../src/tools/certific
 import { normalizeHost } from '../../../src/tools/certificates/host_names.js';
 import { assertMatch } from '../../support/assertions.js';
 import { hosts, longName, users } from './support/unusual_names.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /* Checks the certificates of `skerry cert` with a verifier that is stricter than Node.js. */
 
@@ -23,7 +24,7 @@ const requiresOpenSsl = {
   skip: run('openssl', 'version').status !== 0 && 'CERTIFICATES ARE NOT VERIFIED STRICTLY: openssl is not installed',
 };
 
-const directory = t.testdir();
+const directory = testDirectory(t);
 const ca = certificatePaths(directory, 'ca').cert;
 const store = certificatePaths(directory, 'store').cert;
 const userFile = (name: string): string => certificatePaths(directory, `user-${name}`).cert;

@@ -7,6 +7,7 @@ import { connect, type ConnectOptions } from '../../../src/client/index.js';
 import { runSkerry } from '../../tools/cli/support/run_skerry.js';
 import { clusterFor } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.setTimeout(280_000);
 
@@ -33,7 +34,7 @@ t.test('false turns TLS off', async (t) => {
 });
 
 t.test('with TLS', async (t) => {
-  const dataDir = t.testdir();
+  const dataDir = testDirectory(t);
   // The cluster keeps the CA and the keys that it finds here.
   const directory = join(dataDir, 'certs');
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: ['ada'], days: 1 });

@@ -8,6 +8,7 @@ import { connect, type ConnectOptions } from '../../../src/client/index.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { redisFor } from '../../frontends/redis/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const pem = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
@@ -53,7 +54,7 @@ t.test('the commands do not print a key or a token that is in the wrong place', 
     ['skerry', 'kv', 'get', 'a', '--placement', placement, ...tls],
     ['skerry', 'token', 'revoke', token],
     ['skerry', 'kv', 'get', 'a', `--tokn=${token}`, '--output', 'json'],
-    ['skerry-store', '--check', '--data-dir', t.testdir(), '--placement', placement, ...tls],
+    ['skerry-store', '--check', '--data-dir', testDirectory(t), '--placement', placement, ...tls],
     ['skerry-store', `--tls-keyy=${pem}`],
     ['skerry-placement', '--config', base64],
   ]) {

@@ -11,9 +11,10 @@ import { requireName, type ServerTlsSetup } from '../../../src/server/tls_settin
 import { certificatePaths, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { TlsFiles, TlsFilesError } from '../../../src/net/tls/tls_files.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const runtime = nodeRuntime();
-const directory = t.testdir();
+const directory = testDirectory(t);
 const [first, second] = [join(directory, 'first'), join(directory, 'second')];
 const subjects = { hosts: ['localhost'], users: [], days: 1 };
 await writeCertificates({ directory: first, ...subjects });

@@ -22,11 +22,12 @@ import { startSilentServer } from '../../support/silent_server.js';
 import { eventually } from '../../cluster/support.js';
 import { followServerSockets } from '../../support/server_sockets.js';
 import { echoMethod, echoService } from './support/echo.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /** Tests ordinary clients on a faulty network. Any error that a port does not handle fails this file. */
 
 const runtime = nodeRuntime();
-const directory = t.testdir();
+const directory = testDirectory(t);
 await writeCertificates({ directory, hosts: ['127.0.0.1', 'dual.test'], users: ['ada'], days: 1 });
 const ca = certificatePaths(directory, 'ca').cert;
 const user = certificatePaths(directory, 'user-ada');

@@ -17,6 +17,7 @@ import {
   type ServerTls,
 } from '../../../src/net/transport/port/tls_acceptor.js';
 import { assertMatch } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 async function serve(t: Test, tls: ServerTls | null): Promise<string> {
   const answer = async (exchange: HttpExchange): Promise<void> => {
@@ -71,7 +72,7 @@ t.test('a connection whose request never ends is closed', async (t) => {
 });
 
 t.test('both HTTP versions work with TLS and expose the client certificate', async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: ['ada'], days: 1 });
   const { cert: ca } = certificatePaths(directory, 'ca');
   const settings = { tls: { ca, ...certificatePaths(directory, 'store'), requireCertificate: true }, insecure: false };

@@ -30,9 +30,10 @@ import { getCallIdentity, TlsAcceptor } from '../../../src/net/transport/port/tl
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { dialRaw } from './support/raw.js';
 import { echoMethod, echoService } from './support/echo.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const runtime = nodeRuntime();
-const directory = t.testdir();
+const directory = testDirectory(t);
 /** The directories of trusted certificates, certificates from another CA, and expired certificates. */
 const [ours, strange, old] = ['ours', 'strange', 'old'].map((name) => join(directory, name)) as [
   string,

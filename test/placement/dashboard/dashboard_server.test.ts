@@ -17,6 +17,7 @@ import { startDashboardServer } from '../../../placement/dashboard/dashboard_ser
 import { dashboardService } from '../../../placement/dashboard/dashboard_service.js';
 import { local, type UnaryContext } from '../../../placement/services/unary.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 interface Reply {
   readonly status: number;
@@ -119,7 +120,7 @@ t.test('rejects methods other than GET and HEAD, and paths outside the dashboard
 });
 
 t.test('a request keeps its identity for the leader after the browser has disconnected', async (t) => {
-  const directory = t.testdir();
+  const directory = testDirectory(t);
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: ['ada'], days: 1 });
   await guarded.user('ada', [Permission.CLUSTER_READ]);
   const ca = certificatePaths(directory, 'ca').cert;

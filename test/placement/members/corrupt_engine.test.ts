@@ -7,9 +7,10 @@ import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { markCorrupt } from '../../../src/storage/rocksdb/rebuild.js';
 import { assertRejects } from '../../support/assertions.js';
 import { startMember } from '../support/running_members.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.test('a member whose engine lost rows in a rebuild neither starts nor serves as a survivor', async (t) => {
-  const root = t.testdir();
+  const root = testDirectory(t);
   const dataDir = join(root, 'member-1');
   const enginePath = join(dataDir, 'engine');
   const run = async (): Promise<void> => (await startMember(root)).stop();

@@ -9,6 +9,7 @@ import {
   saveIdentity,
 } from '../../../placement/group/member_directory.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.test('a first start that crashed while writing its identity can be repeated', async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'skerry-member-'));
@@ -20,7 +21,7 @@ t.test('a first start that crashed while writing its identity can be repeated', 
 });
 
 t.test('other users of the machine cannot read a new directory', async (t) => {
-  const path = join(t.testdir(), 'data');
+  const path = join(testDirectory(t), 'data');
   await prepareDataDirectory(path, 1);
   t.equal(statSync(path).mode & 0o777, 0o700);
 });
@@ -41,7 +42,7 @@ t.test('rejects a directory that has data but no identity', async (t) => {
 });
 
 t.test('accepts a corrected member list until the member participates', async (t) => {
-  const path = join(t.testdir(), 'data');
+  const path = join(testDirectory(t), 'data');
   await prepareDataDirectory(path, 1, { transportId: 7 });
   const { identity } = await prepareDataDirectory(path, 1, { transportId: 8 });
   t.equal(identity.transportId, 8);

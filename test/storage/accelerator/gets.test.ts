@@ -8,6 +8,7 @@ import { acceleratedGetThreadsMax } from '../../../src/storage/limits.js';
 import { bytes, rejectsWith } from '../contract_support.js';
 import { openRocksdbFixture } from '../rocksdb_fixture.js';
 import { skip } from './availability.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const keys = Array.from({ length: 1_000 }, (_, i) => bytes(`k${String(i).padStart(4, '0')}`));
 
@@ -62,7 +63,7 @@ void t.test('a process can exit while gets are running', { skip }, (t) => {
     const keys = Array.from({ length: 4_000 }, (_, i) => Buffer.from(String(i)));
     await Promise.race(Array.from({ length: 50 }, () => engine.getMany(keys)));
     process.exit(0);`;
-  const directory = t.testdir({ 'exit.mjs': program });
+  const directory = testDirectory(t, { 'exit.mjs': program });
   const { status, signal, stderr } = spawnSync(process.execPath, [join(directory, 'exit.mjs'), join(directory, 'db')], {
     encoding: 'utf8',
   });

@@ -4,6 +4,7 @@ import { storeConfigSchema } from '../../../store/store_config.js';
 import type { MachineResources } from '../../../store/supervisor/machine_resources.js';
 import { needsSupervisor, planProcesses } from '../../../store/supervisor/process_plan.js';
 import { assertMatch } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const mebibyte = 2 ** 20;
 const gibibyte = 2 ** 30;
@@ -64,7 +65,7 @@ t.test('stores share the disk that they are on', async (t) => {
 
 t.test('existing stores keep their directories and keep running', async (t) => {
   const store = () => ({ identity: '{}' });
-  const root = t.testdir({
+  const root = testDirectory(t, {
     single: store(),
     lowered: { 'process-0': store(), 'process-2': store() },
     both: { ...store(), 'process-0': store() },

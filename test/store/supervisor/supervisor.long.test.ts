@@ -11,6 +11,7 @@ import { connect } from '../../../src/client/index.js';
 import { findDirectoryHolder } from '../../../store/directory_lock.js';
 import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.setTimeout(400_000);
 
@@ -21,7 +22,7 @@ interface Ready {
 
 const newIdentity = JSON.stringify({ formatVersion: 2, clusterId: 0, storeId: 0, directoryId: 'd', incarnation: 1 });
 const cluster = await clusterFor(t, { stores: 1 });
-const dataDir = join(t.testdir(), 'data');
+const dataDir = join(testDirectory(t), 'data');
 const second = join(dataDir, 'process-1');
 
 /** Starts `skerry-store` in a process group of its own. */
@@ -97,7 +98,7 @@ t.test('a corrupt store does not stop the others, and stores stop with a killed 
 });
 
 t.test('a new store that cannot start fails the command with its exit code', async (t) => {
-  const fresh = t.testdir({ 'process-0': { identity: newIdentity } });
+  const fresh = testDirectory(t, { 'process-0': { identity: newIdentity } });
   const failed = startStore(t, '--data-dir', fresh, '--address', cluster.placement);
   t.equal(await failed.closed, 6);
   t.match(failed.log(), /is in use by another process.*process-0 could not start/s);

@@ -7,9 +7,10 @@ import { readKeyFile } from '../../../src/tools/backup/encrypted_target.js';
 import { chunkName } from '../../../src/tools/backup/manifest.js';
 import { openLocation, openTarget } from '../../../src/tools/backup/open_target.js';
 import { assertRejects } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 const key = randomBytes(32);
-const keys = t.testdir({
+const keys = testDirectory(t, {
   hex: `${key.toString('hex')}\n`,
   base64: `${key.toString('base64')}\n`,
   raw: key,
@@ -29,7 +30,7 @@ t.test('a key file holds 256 bits as hex, base64 or bytes', async (t) => {
 });
 
 t.test('files reveal neither their content nor its hash, and any modification is detected', async (t) => {
-  const location = t.testdir();
+  const location = testDirectory(t);
   const target = await openLocation(location, {}, withKey('hex'));
   const [first, second] = [chunkName('a'.repeat(64)), chunkName('b'.repeat(64))];
   for (const name of [first, second]) await target.put(name, secret);
@@ -52,7 +53,7 @@ t.test('files reveal neither their content nor its hash, and any modification is
 });
 
 t.test('a missing, wrong or unnecessary key is reported as such', async (t) => {
-  const root = t.testdir();
+  const root = testDirectory(t);
   const [encrypted, plain] = [join(root, 'encrypted'), join(root, 'plain')];
   await (await openLocation(encrypted, {}, withKey('hex'))).put('backups/1.json', secret);
   await writeCheckedJson(await openLocation(plain, {}), 'backups/1.json', 4, {});

@@ -18,6 +18,7 @@ import { readKnob } from '../../cluster/support.js';
 import { isolateAws } from './support/aws_environment.js';
 import { clusterFor, fullBackup, listEntries, plainRestore } from './support/backup_rig.js';
 import { noS3Server, startS3Server } from './support/s3_server.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /*
  * Two clusters share a location, and a seed chooses a sequence of writes, backups with retention, archiving,
@@ -270,7 +271,7 @@ async function run(t: Test, target: BackupTarget, seed: number, steps: number): 
 
 const [seed, steps] = [readKnob('SEED', 1), readKnob('STEPS', 80)];
 
-t.test('on a directory', (t) => run(t, openTarget(t.testdir(), {}), seed, steps));
+t.test('on a directory', (t) => run(t, openTarget(testDirectory(t), {}), seed, steps));
 
 t.test('on S3', { skip: noS3Server }, async (t) => {
   const { environment } = await startS3Server(t);

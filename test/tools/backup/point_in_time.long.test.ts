@@ -29,6 +29,7 @@ import {
 } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { connectBackupCluster, fullBackup, plainRestore, readAllManifests } from './support/backup_rig.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /*
  * Runs transfers between accounts on real processes, while shards split and move and a store is killed.
@@ -49,7 +50,7 @@ const cluster = await clusterFor(t, { stores: 4 });
 const connection = { ...cluster.connection, timeoutMs: 120_000 };
 const saved = await connectBackupCluster(t, connection);
 const { admin } = saved;
-const directory = t.testdir({ key: randomBytes(32).toString('hex') });
+const directory = testDirectory(t, { key: randomBytes(32).toString('hex') });
 const [archive, encryptionKeyFile] = [join(directory, 'archive'), join(directory, 'key')];
 const env = { SKERRY_PLACEMENT: cluster.placement, SKERRY_BACKUP_KEY_FILE: encryptionKeyFile, TZ: 'Asia/Tokyo' };
 const skerry = (...args: string[]): Promise<Ended> => runHosted(['--timeout', '120000', ...args], { env });

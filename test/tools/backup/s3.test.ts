@@ -10,6 +10,7 @@ import { openTarget } from '../../../src/tools/backup/open_target.js';
 import { loadS3 } from '../../../src/tools/backup/s3_client.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { isolateAws } from './support/aws_environment.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /* Tests failures and request headers against a scripted server. s3.long.test.ts uses a real S3 server. */
 
@@ -146,7 +147,7 @@ t.test('the addressing style can be chosen, and a profile can name its endpoint 
   const port = address.split(':')[1] ?? '';
   const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = environment;
   const section = `[profile own]\nservices = local\n[services local]\ns3 =\n  endpoint_url = http://localhost:${port}\n`;
-  const config = join(t.testdir({ config: section }), 'config');
+  const config = join(testDirectory(t, { config: section }), 'config');
   t.intercept(process, 'env', { value: { ...process.env, AWS_CONFIG_FILE: config, AWS_ENDPOINT_URL: undefined } });
   const resolve = async (style?: string): Promise<string> => {
     const credentials = { accessKeyId: AWS_ACCESS_KEY_ID, secretAccessKey: AWS_SECRET_ACCESS_KEY };

@@ -6,12 +6,13 @@ import { certificatePaths, writeCertificates } from '../../../src/tools/certific
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
 import { clusterFor } from '../../cluster/support.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 t.test('the CLI alone can enable authentication and grant permissions', async (t) => {
-  const log = join(t.testdir(), 'audit.jsonl');
+  const log = join(testDirectory(t), 'audit.jsonl');
   const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags: ['--audit-log', log] });
   await writeCertificates({ directory: cluster.certificates, hosts: [], users: ['web'], days: 1 });
   const run = (command: string, name = 'user-admin', token = ''): Promise<Ended> => {

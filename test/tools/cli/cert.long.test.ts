@@ -5,9 +5,10 @@ import t from 'tap';
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
 import { assertMatch } from '../../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.test('skerry cert creates missing certificates, and renews only the named ones', async (t) => {
-  const dir = join(t.testdir(), 'certs');
+  const dir = join(testDirectory(t), 'certs');
   const cert = async (...args: string[]): Promise<{ code: number | null; output: string }> => {
     const { code, stdout, stderr } = await runSkerry(['cert', '--dir', dir, ...args]);
     return { code, output: stdout.toString() + stderr };

@@ -6,6 +6,7 @@ import { connect } from '../../../src/client/index.js';
 import { clusterFor } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.setTimeout(120_000);
 
@@ -30,7 +31,7 @@ t.test('an administrator changes settings, reads the events and collects a bundl
   assertMatch(t, await skerry('events', '--since', '1h'), { code: 0, output: /store 1 has joined.*pause\.balancing/s });
 
   await cluster.stores[2]?.kill();
-  const directory = join(t.testdir(), 'bundle');
+  const directory = join(testDirectory(t), 'bundle');
   assertMatch(t, await skerry('debug', 'bundle', directory, '--profile', '1'), {
     code: 0,
     output: /not collected: store-/,

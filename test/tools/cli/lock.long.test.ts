@@ -16,6 +16,7 @@ import {
   skerryInShell,
   startSkerry,
 } from './support/run_skerry.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
@@ -90,7 +91,7 @@ function slowJob(folder: string, name: string, signal: string): { script: string
 
 for (const signal of ['SIGTERM', 'SIGQUIT', 'SIGUSR2']) {
   t.test(`after ${signal} the lock is held until the children of the command have exited`, async (t) => {
-    const { script, result } = slowJob(t.testdir(), signal, signal);
+    const { script, result } = slowJob(testDirectory(t), signal, signal);
     t.equal((await skerry('lock', signal, '--', 'sh', script)).signal, null);
     t.equal(result(), String(exitCodes.conflict));
     t.equal((await skerry('lock', signal, '--no-wait', '--', 'true')).code, 0);
@@ -98,7 +99,7 @@ for (const signal of ['SIGTERM', 'SIGQUIT', 'SIGUSR2']) {
 }
 
 t.test('on a terminal, signals also reach the children of the command', { skip: noTerminal }, async (t) => {
-  const { script, result } = slowJob(t.testdir(), 'terminal', 'SIGTERM');
+  const { script, result } = slowJob(testDirectory(t), 'terminal', 'SIGTERM');
   await onTerminal(`${run} lock terminal -- sh "${script}"`, '', env);
   t.equal(result(), String(exitCodes.conflict));
 });

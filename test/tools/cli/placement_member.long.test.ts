@@ -11,10 +11,11 @@ import { ScriptedStore } from '../../placement/support/scripted_stores.js';
 import { assertMatch } from '../../support/assertions.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
-const directory = t.testdir();
+const directory = testDirectory(t);
 
 t.test('skerry placement member remove names the stores that would be cut off, and obeys --force', async (t) => {
   // The scripted store talks to the first leader only, so a stall must not cause an election.

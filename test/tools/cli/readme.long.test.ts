@@ -7,6 +7,7 @@ import { packageRoot } from '../../../src/base/package_root.js';
 import { assertMatch } from '../../support/assertions.js';
 import { blocks } from '../../support/pages.js';
 import { type Ended, ended, skerryInShell } from './support/run_skerry.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /** Runs the examples of the README and the user documentation on a new cluster. Only its port differs. */
 
@@ -47,7 +48,7 @@ t.test('the examples in the documentation', async (t) => {
   for (const [i, code] of snippets.entries()) {
     files[`snippet${i}.mts`] = `${code.startsWith('import ') ? '' : around}${code}`;
   }
-  const directory = t.testdir(files);
+  const directory = testDirectory(t, files);
 
   await t.test('the TypeScript examples type-check', async (t) => {
     const flags = '--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext --target es2022 --types node';
@@ -76,7 +77,9 @@ t.test('the examples in the documentation', async (t) => {
       `${page}: the shell examples run, except those that need a specific shard, file or administrator`,
       async (t) => {
         const script = blocks(page, 'sh').find((block) => block.includes('SKERRY_PLACEMENT=')) ?? '';
-        const lines = here(script).replace('--to backups', `--to ${t.testdir()}/backups`).split('\n');
+        const lines = here(script)
+          .replace('--to backups', `--to ${testDirectory(t)}/backups`)
+          .split('\n');
         const runnable = lines.filter((line) => !/move-replica|why|policy|drain|access require/.test(line));
         t.ok(runnable.length > 4, 'most of it');
         const { code, stdout, stderr } = await run('sh', ['-ec', runnable.join('\n').replaceAll(launcher, skerry)]);

@@ -9,6 +9,7 @@ import { parseKey } from '../../../src/model/text_form/keys.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 // The timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(590_000);
@@ -106,7 +107,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
     await figure(page, 'Size').getByText('of a quota of 1 GiB').waitFor();
     await open('Backups');
     await page.getByText('No backup has been taken').waitFor();
-    const destination = t.testdir();
+    const destination = testDirectory(t);
     t.equal((await runSkerry(['backup', 'create', '--to', destination], { env: cluster.environment })).code, 0);
     await page.getByRole('row').filter({ hasText: destination }).getByText('complete', { exact: true }).waitFor();
     await open('Overview');

@@ -5,6 +5,7 @@ import { type AdminClient, type ClientMutation, type SkerryClient, SkerryError }
 import { shardsOf } from '../../cluster/support.js';
 import { salvageAndRead } from './support/backups.js';
 import { CrashableCluster } from './support/crashed_cluster.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 /**
  * A simulated cluster loses its power at a random instant, while clients write across shards and the shards
@@ -85,7 +86,7 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     if (seed % 2 === 0) cluster.stores[prng.int(0, 3)]?.powerCut();
     await cluster.clock.advance(prng.int(0, 1_500) + prng.random());
     state.isRunning = false;
-    const parent = t.testdir();
+    const parent = testDirectory(t);
     const { all, stores, placement } = await cluster.crash(parent);
 
     for (const directories of [all, [placement, ...stores.toSpliced(prng.int(0, 3), 1)]]) {

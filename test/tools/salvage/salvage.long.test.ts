@@ -8,10 +8,11 @@ import { runSkerry } from '../cli/support/run_skerry.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { describeFiles, type Entries, readBackup, salvageAndRead } from './support/backups.js';
 import { CrashableCluster, withEngine } from './support/crashed_cluster.js';
+import { testDirectory } from '../../support/test_directory.js';
 
 t.setTimeout(300_000);
 
-const parent = t.testdir();
+const parent = testDirectory(t);
 const orders: Entries = {};
 for (let i = 0; i < 600; i++) orders[`order-${String(i).padStart(3, '0')}`] = `value-${i}-`.padEnd(400, String(i));
 
@@ -206,7 +207,7 @@ t.test('a write that reached only an isolated leader is not salvaged', async (t)
   for (const machine of cluster.stores) if (machine !== leader) machine.powerCut();
   client.set('key', 'uncommitted').catch(() => undefined);
   await cluster.clock.advance(100);
-  const parent = t.testdir();
+  const parent = testDirectory(t);
   const { all, stores, placement } = await cluster.crash(parent);
   t.strictSame((await salvageAndRead(all, parent)).entries, { orders: { key: 'committed' } });
   const alone = await salvageAndRead([placement, stores[(leader?.storeId ?? 0) - 1] ?? ''], parent);
