@@ -53,6 +53,8 @@ const overHttp2: Client = async (url, tls) => {
   const [headers] = (await once(stream, 'response')) as [{ ':status': number }];
   const answer = JSON.parse(await text(stream)) as object;
   session.close();
+  // A server that stops while the session is closing resets the connection.
+  await once(session, 'close');
   return { status: headers[':status'], ...answer };
 };
 
