@@ -10,5 +10,7 @@ export const keyspaceReadyMsMax = 300_000;
 export const portAttemptsMax = 3;
 /** Below the ephemeral ports, which the kernel could give to another socket while a server is stopped. */
 export const freePortRange = { start: 11_000, end: 20_000 } as const;
+/** How many random ports of that range are tried for one server. */
+export const portPicksMax = 100;
 /** How many lines of a server's output are shown if it fails to start. */
 export const outputLinesShown = 20;

@@ -7,7 +7,7 @@ import { replaceFile } from '../../base/replace_file.js';
 import { hasCode } from '../../base/thrown.js';
 import { AdminClient, type ConnectOptions } from '../../client/index.js';
 import { certificatePaths, loopbackNames, revokedPath, writeCertificates } from '../certificates/certificates.js';
-import { freePorts } from './free_ports.js';
+import { freePorts, releasePorts } from './free_ports.js';
 import { keyspaceReadyMsMax, portAttemptsMax } from './limits.js';
 import { ServerProcess } from './server_process.js';
 
@@ -80,6 +80,7 @@ export class LocalCluster {
   readonly #temporary: boolean;
   readonly #options: LocalClusterOptions;
   #placementPorts: readonly number[] = [];
+  readonly #reservedPorts: number[] = [];
   readonly #onExit = (): void => this.killNow();
 
   /** Use startLocalCluster(). */
@@ -169,13 +170,20 @@ export class LocalCluster {
     if (this.#options.redis === true && stores < 3) await this.createKeyspace('redis');
   }
 
+  async #reservePorts(count: number, requested?: number): Promise<number[]> {
+    const ports = await freePorts(count, requested);
+    this.#reservedPorts.push(...ports);
+    this.#options.signal?.throwIfAborted();
+    return ports;
+  }
+
   async #startPlacements(kept: Layout | null): Promise<void> {
     const count = kept?.placementPorts.length ?? this.#options.placements ?? 1;
     // A single member can change its address. Several cannot, because they find each other by address.
     const mayMove = kept === null || count === 1;
     for (let attempt = 1; ; attempt++) {
       const keptPorts = attempt === 1 || !mayMove ? kept?.placementPorts : undefined;
-      this.#placementPorts = keptPorts ?? (await freePorts(count, this.#options.placementPort));
+      this.#placementPorts = keptPorts ?? (await this.#reservePorts(count, this.#options.placementPort));
       const members = this.placementAddresses.map((address, i) => `${i + 1}=${address}`).join(',');
       const servers = this.placementAddresses.map((address, i) => this.#placementServer(i + 1, address, members));
       this.placements.push(...servers);
@@ -216,10 +224,11 @@ export class LocalCluster {
   }
 
   async #startStore(): Promise<ServerProcess> {
+    const [port = 0] = await this.#reservePorts(1);
     const number = this.stores.length + 1;
     const name = `store-${number}`;
     const { storeFlags = [] } = this.#options;
-    const [redisPort = 0] = number === 1 ? await freePorts(1, this.#options.redisPort) : [];
+    const [redisPort = 0] = number === 1 ? await this.#reservePorts(1, this.#options.redisPort) : [];
     const server = new ServerProcess({
       name,
       binary: 'skerry-store',
@@ -227,7 +236,7 @@ export class LocalCluster {
       root: this.#options.root,
       environment: this.#options.storeEnvironment,
       flags: (address) => [
-        ...['--address', address ?? '127.0.0.1:0', '--placement', this.placement],
+        ...['--address', address ?? `127.0.0.1:${port}`, '--placement', this.placement],
         // Every store gets its own host label, as if it ran on its own machine.
         ...['--data-dir', join(this.dataDir, name), '--labels', `host=h${number}`],
         ...['--metrics-address', '127.0.0.1:0', ...this.#tlsFlags('store')],
@@ -315,6 +324,7 @@ export class LocalCluster {
   async stop(): Promise<void> {
     await Promise.all(this.stores.map((server) => server.stop()));
     await Promise.all(this.placements.map((server) => server.stop()));
+    await releasePorts(this.#reservedPorts.splice(0));
     process.removeListener('exit', this.#onExit);
     if (this.#temporary) await rm(this.dataDir, { recursive: true, force: true });
   }

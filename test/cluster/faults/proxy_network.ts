@@ -1,4 +1,3 @@
-import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,17 +9,6 @@ import type { ProxyCommand } from './proxy_worker.js';
 import { connectionFaults } from './relay.js';
 
 const backlog = 16;
-const reservedPorts = new Set<number>();
-
-/** A free port below the ephemeral range, where no outgoing connection takes it before the server does. */
-async function reservePort(): Promise<number> {
-  for (;;) {
-    const wanted = randomInt(20_000, 32_000);
-    if (reservedPorts.has(wanted)) continue;
-    reservedPorts.add(wanted);
-    if ((await freePorts(1, wanted))[0] === wanted) return wanted;
-  }
-}
 
 /** The proxy in front of one server (proxy_worker.ts). */
 export class ProxiedHost implements Host {
@@ -44,7 +32,7 @@ export class ProxiedHost implements Host {
   }
 
   async endpoint(hasKeepalive: boolean): Promise<Endpoint> {
-    const target = await reservePort();
+    const [target = 0] = await freePorts(1);
     const port = Number(await this.command({ kind: 'listen', target, backlog, hasKeepalive }));
     this.#ports.push(port);
     return { listen: `127.0.0.1:${target}`, dial: `127.0.0.1:${port}` };

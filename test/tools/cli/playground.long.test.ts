@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
-import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
+import { freePorts, releasePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { hidingPackages } from '../../storage/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
@@ -165,6 +165,20 @@ t.test('free ports are available, distinct and not ephemeral', async (t) => {
     t.equal((server.address() as AddressInfo).port, port);
     await new Promise((resolve) => server.close(resolve));
   }
+});
+
+t.test('a port is not given out again while no server listens on it', async (t) => {
+  const ports: number[] = [];
+  t.teardown(() => releasePorts(ports));
+  while (ports.length < 400) ports.push(...(await freePorts(1)));
+  t.equal(new Set(ports).size, ports.length);
+});
+
+t.test('the kernel cannot give the port of a stopped store to another socket', async (t) => {
+  const cluster = await startLocalCluster({ stores: 1 });
+  t.teardown(() => cluster.stop());
+  const port = Number(cluster.stores[0]?.address.split(':')[1]);
+  t.ok(port < 32_768, `port ${port} is not ephemeral`);
 });
 
 t.test('a playground whose port is taken says which address to use instead', async (t) => {

@@ -14,6 +14,7 @@ import type {
   TransportHandlers,
 } from '../../../../src/net/transport/transport.js';
 import type { GroupMessage } from '../../../../src/net/wire/raft_message_codec.js';
+import { freePorts } from '../../../../src/tools/local_cluster/free_ports.js';
 
 export type Event =
   | { readonly type: 'peerUp'; readonly hostId: number; readonly incarnation: number }
@@ -115,7 +116,7 @@ export async function startHost(options: HostOptions): Promise<Host> {
     ...(options.snapshotBytesPerSecond === undefined ? {} : { snapshotBytesPerSecond: options.snapshotBytesPerSecond }),
   });
   const server = await startGrpcServer({
-    address: options.address ?? '127.0.0.1:0',
+    address: options.address ?? `127.0.0.1:${(await freePorts(1))[0] ?? 0}`,
     services: [],
     acceptFrames: transport.acceptor(),
     closeGraceMs: 50,
