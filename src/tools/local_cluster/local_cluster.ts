@@ -235,8 +235,8 @@ export class LocalCluster {
       logFile: join(this.dataDir, `${name}.log`),
       root: this.#options.root,
       environment: this.#options.storeEnvironment,
-      flags: (address) => [
-        ...['--address', address ?? `127.0.0.1:${port}`, '--placement', this.placement],
+      flags: () => [
+        ...['--address', `127.0.0.1:${port}`, '--placement', this.placement],
         // Every store gets its own host label, as if it ran on its own machine.
         ...['--data-dir', join(this.dataDir, name), '--labels', `host=h${number}`],
         ...['--metrics-address', '127.0.0.1:0', ...this.#tlsFlags('store')],

@@ -23,8 +23,8 @@ export interface ServerSpec {
   /** The name used in messages and for the log file. */
   readonly name: string;
   readonly binary: 'skerry-store' | 'skerry-placement';
-  /** Returns the flags for a start. `address` is the server's previous address, if it has run before. */
-  readonly flags: (address: string | null) => readonly string[];
+  /** Returns the flags for a start. */
+  readonly flags: () => readonly string[];
   readonly logFile: string;
   /** Returns the directory of the package to run, at each start. Default: this package. */
   readonly root?: (() => string) | undefined;
@@ -75,7 +75,7 @@ export class ServerProcess {
     const root = this.#spec.root?.() ?? packageRoot;
     const child = spawn(
       process.execPath,
-      [`${root}/bin/${this.#spec.binary}.js`, ...this.#spec.flags(this.#ready?.address ?? null), '--exit-on-stdin-end'],
+      [`${root}/bin/${this.#spec.binary}.js`, ...this.#spec.flags(), '--exit-on-stdin-end'],
       {
         stdio: ['pipe', 'pipe', 'pipe'],
         // Ctrl-C in a terminal must reach only this process, which then stops the servers in order.
