@@ -303,6 +303,13 @@ export const formerMemberRetentionMs = 7 * 24 * 3_600_000;
  */
 export const introductionMs = 2_000;
 export const introductionPauseMs = 200;
+/**
+ * How long a new member listens for the stores of an existing cluster before it forms a group that lacks a
+ * member, in milliseconds. A store tries the next member every 2 seconds, and two of five may be down.
+ */
+export const storeListeningMs = 8_000;
+/** How long `member add` waits for a connection to the member that has the address, in milliseconds. */
+export const memberConnectionWaitMs = 2_000;
 
 /** Joining a cluster: the timeout per member, the number of rounds, and the pause between rounds. */
 export const joinAttemptMs = 2_000;

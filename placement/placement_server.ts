@@ -44,6 +44,7 @@ import {
   introductionMs,
   introductionPauseMs,
   logSegmentBytes,
+  storeListeningMs,
 } from './limits.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
@@ -239,6 +240,17 @@ export class PlacementServer {
         `a member has a different member list: configure the same list on all members; ${ifItRuns}`,
       );
     };
+    let isReported = false;
+    const onExistingCluster = (): void => {
+      if (isReported) return;
+      isReported = true;
+      logger.error(
+        { others },
+        'a store of an existing cluster is calling, so this member does not form a new cluster: start the ' +
+          'remaining members or, if placement lost its data, see skerry recover placement',
+      );
+    };
+    const listenedAtMs = this.#runtime.nowMs() + storeListeningMs;
     const introduction = {
       memberId,
       transportId,
@@ -247,6 +259,8 @@ export class PlacementServer {
       others,
       sendIntroduction: send,
       onUnknownMember,
+      hasListenedForStores: () => this.#runtime.nowMs() >= listenedAtMs,
+      onExistingCluster,
     };
     if (!(await introduce(introduction))) {
       logger.info(

@@ -21,16 +21,17 @@ import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from '
  *
  * The number of members that must record it depends on the group:
  *
- * - When the group is first formed, a majority that includes this member. Without a majority, the group
- *   cannot work anyway.
+ * - When the group is first formed, a majority that includes this member. A majority that has lost its disks
+ *   looks the same, but the stores of its cluster keep calling. A new group that lacks a member therefore
+ *   listens for stores first, and a store's call means that the group has started before.
  * - Once the group may have started without this member, either all other members, or a majority of them that
  *   already participate. At least one of those has seen the first directory for this id.
  *
  * Responses also list the first directories that the responder has seen. If one of them differs from this
  * member's record, the recorded directory may be a second one, so it neither counts nor is vouched for.
  *
- * One case is indistinguishable from a first start: so many disks were lost that the intact members are not a
- * majority, and those members do not respond.
+ * Two cases are still taken for a first start: all disks were lost, or a majority was lost and neither an
+ * intact member nor a store makes contact in time.
  *
  * A new member also waits if an id in its member list belongs to a member of a different group. Either their
  * member lists differ, or that group is already running and must be joined. Continuing could create two
@@ -41,6 +42,8 @@ import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from '
  * copy. Only the leader that received the acknowledgement can detect this.
  */
 export class MemberDirectories {
+  /** True once a store that already belongs to a cluster has called this member. */
+  storeHasCalled = false;
   #identity: MemberIdentity;
   readonly #save: (identity: MemberIdentity) => Promise<void>;
   #saved: Promise<void> = Promise.resolve();
@@ -138,6 +141,10 @@ export interface Introduction extends Introduced {
   readonly sendIntroduction: (memberId: number, request: MembersMeetRequest) => Promise<MembersMeetResponse>;
   /** Called when a member turns out to belong to a different group. */
   readonly onUnknownMember: (memberId: number) => void;
+  /** Whether this member has accepted calls for so long that a running store would have called. */
+  readonly hasListenedForStores: () => boolean;
+  /** Called when only the call of a store keeps this member from forming a new group. */
+  readonly onExistingCluster: () => void;
 }
 
 /**
@@ -155,12 +162,24 @@ export async function introduce(introduction: Introduction): Promise<boolean> {
   const disputed = await directories.markDisputed(fromGroup.flatMap(({ firstDirectories }) => firstDirectories));
   const responses = fromGroup.filter(({ memberId }) => !disputed.includes(memberId));
   const hasStarted = fromGroup.some(({ late }) => late);
-  const isMajority = hasStarted
-    ? responses.filter(({ takesPart }) => takesPart).length > others.length / 2
-    : responses.length + 1 > (others.length + 1) / 2;
-  if (!isMajority && fromGroup.length < others.length) return false;
-  await directories.startParticipating(hasStarted);
-  return true;
+  const isAccepted =
+    fromGroup.length === others.length ||
+    responses.filter(({ takesPart }) => takesPart).length > others.length / 2 ||
+    (!hasStarted && mayFormGroup(introduction, responses));
+  if (isAccepted) await directories.startParticipating(hasStarted);
+  return isAccepted;
+}
+
+/** Whether this member and those that have responded may form a new group without the remaining members. */
+function mayFormGroup(introduction: Introduction, responses: readonly MembersMeetResponse[]): boolean {
+  const { others, directories } = introduction;
+  if (responses.length + 1 <= (others.length + 1) / 2) return false;
+  if (directories.storeHasCalled || responses.some(({ storeHasCalled }) => storeHasCalled === true)) {
+    introduction.onExistingCluster();
+    return false;
+  }
+  // A member that participates has already listened.
+  return introduction.hasListenedForStores() || responses.some(({ takesPart }) => takesPart);
 }
 
 /** Returns null if the member does not respond, or has an unexpected id or directory. */
@@ -204,6 +223,8 @@ export async function handleIntroduction(
     takesPart,
     late: first.late,
     firstDirectories: [...directories.firstDirectories],
+    // The stores that call a participating member are normally those of its own cluster.
+    storeHasCalled: directories.storeHasCalled && !takesPart,
   };
 }
 

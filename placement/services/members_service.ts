@@ -9,7 +9,7 @@ import {
 } from '../../src/net/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { handleIntroduction } from '../group/member_directories.js';
-import { addressBytesMax } from '../limits.js';
+import { addressBytesMax, memberConnectionWaitMs } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -24,6 +24,7 @@ export function membersService(member: PlacementMember): MembersServer {
       checkAddress(address);
       // Wait until the initial members are recorded. Otherwise their ids would be allocated again.
       await until(ctx, () => allRecorded(member));
+      await checkNotLost(ctx, address);
       const memberId = await member.proposer.propose({ kind: 'putMember', memberId: 0, address });
       const votes = (): boolean => member.groupStatus().confState.voters.includes(memberId);
       if (wait) await until(ctx, votes);
@@ -75,6 +76,30 @@ export function membersService(member: PlacementMember): MembersServer {
 async function until(ctx: LeaderContext, holds: () => boolean): Promise<void> {
   await ctx.until(holds);
   if (!holds()) throw timeoutError(ctx);
+}
+
+/**
+ * Adding an address twice returns the same member, so that the call can be retried. But a member that has
+ * already run cannot start on an empty directory, so its id is useless to a caller who wants to replace it.
+ */
+async function checkNotLost(ctx: LeaderContext, address: string): Promise<void> {
+  const { member } = ctx;
+  const { memberId: ownId, directories, transport } = member.options;
+  const holder = member.state.members.all().find((one) => one.address === address && !one.leaving);
+  if (holder === undefined || holder.memberId === ownId) return;
+  const { memberId } = holder;
+  const hasRun =
+    member.groupStatus().confState.voters.includes(memberId) ||
+    directories.firstDirectories.some((first) => first.memberId === memberId);
+  if (!hasRun) return;
+  await ctx.until(() => transport.isConnected(memberId), Math.min(memberConnectionWaitMs, ctx.remainingMs() / 2));
+  if (transport.isConnected(memberId)) return;
+  if (member.leading !== ctx.work) throw timeoutError(ctx);
+  rejectPrecondition(
+    'MEMBER_EXISTS',
+    `placement member ${memberId} already has the address ${address}, and does not respond: start it with its ` +
+      `data directory or, if that is lost, run skerry placement member remove ${memberId} --wait and add it again`,
+  );
 }
 
 /** Records the new address of another member. Members other than the leader ignore it. */

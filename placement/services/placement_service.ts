@@ -265,6 +265,7 @@ function storeSession(
   };
   call.on('data', (frame: StoreSessionRequest) => {
     if (ended) return;
+    if (frame.clusterId !== 0) member.options.directories.storeHasCalled = true;
     const work = member.leading;
     if (work === null) {
       end(redirect(member.leaderAddress()));

@@ -11,7 +11,7 @@ import {
   joinAttemptsMax,
   joinPauseMs,
 } from '../../placement/limits.js';
-import { assertMatch } from '../support/assertions.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
 
 // This timeout only guards against hangs. It is generous because the machine may be busy.
@@ -176,6 +176,22 @@ t.test('a process that has not been added cannot join', async (t) => {
   t.equal(await group.clock.resolve(admin.addMember(nonMember.name)), 2, 'twice is once');
   await group.clock.until(() => nonMember.state === 'running', 'its supervisor starts it again');
   await group.untilVoters(group.running);
+});
+
+t.test('the address of a lost member can be added only after that member is removed', async (t) => {
+  const group = await PlacementGroup.start(3);
+  const { clock } = group;
+  const admin = await group.admin(group.leader);
+  const lost = must(group.others[0], 'a follower');
+  t.equal(await clock.resolve(admin.addMember(lost.name)), lost.memberId, 'a retry finds the running member');
+  lost.powerCut();
+  await clock.advance(10_000);
+  await assertRejects(t, clock.resolve(admin.addMember(lost.name)), {
+    code: 'FAILED_PRECONDITION',
+    message: new RegExp(`member remove ${lost.memberId} --wait`),
+  });
+  await clock.resolve(admin.removeMember(lost.memberId, true));
+  t.equal(await clock.resolve(admin.addMember(lost.name)), 4);
 });
 
 t.test('crashes of the leader and of the new member only delay a change', async (t) => {

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/net/gen/skerry/v1/members.js';
 import { RpcError } from '../../../src/net/rpc/channel.js';
 import type { Introduced } from '../../../placement/group/member_directories.js';
@@ -20,6 +21,9 @@ class Group {
   readonly lastIndex = new Map<number, number>();
   /** The members that were reported as belonging to a different group. */
   readonly unknownMembers: number[] = [];
+  /** The members that still listen for stores, and those that have reported an existing cluster. */
+  readonly listening = new Set<number>();
+  readonly sawCluster = new Set<number>();
   readonly #size: number;
   #directories = 0;
 
@@ -58,6 +62,10 @@ class Group {
     this.disks.delete(memberId);
   }
 
+  storeCalls(memberId: number): void {
+    must(this.#running.get(memberId), 'the member').directories.storeHasCalled = true;
+  }
+
   takesPart(memberId: number): boolean {
     return this.disks.get(memberId)?.takesPart ?? false;
   }
@@ -78,6 +86,8 @@ class Group {
         others,
         sendIntroduction,
         onUnknownMember,
+        hasListenedForStores: () => !this.listening.has(memberId),
+        onExistingCluster: () => void this.sawCluster.add(memberId),
       });
       return takesPart ? 'takes part' : 'waits';
     } catch (error) {
@@ -146,6 +156,40 @@ t.test('new members do not form a group while a member in their list belongs to 
   t.strictSame(group.unknownMembers, [1, 1]);
   // Restart member 1 with the corrected member list.
   group.start(1);
+  for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
+});
+
+t.test('a new group listens for stores only while it lacks a member', async (t) => {
+  for (const isComplete of [false, true]) {
+    const group = new Group(3);
+    for (const id of [1, 2, 3]) group.listening.add(id);
+    for (const id of [1, 2]) group.start(id);
+    for (const id of [1, 2]) t.equal(await group.introduce(id), 'waits');
+    if (isComplete) group.start(3);
+    else group.listening.delete(1);
+    for (const id of [1, 2]) t.equal(await group.introduce(id), 'takes part');
+  }
+});
+
+t.test('a majority with new disks forms no group once a store has called one of them', async (t) => {
+  const group = new Group(3);
+  for (const id of [1, 2, 3]) group.start(id);
+  for (const id of [1, 2, 3]) await group.introduce(id);
+  group.stop(1);
+  for (const id of [2, 3]) group.wipe(id);
+  for (const id of [2, 3]) group.start(id);
+  group.storeCalls(3);
+  for (const id of [2, 3]) t.equal(await group.introduce(id), 'waits');
+  t.strictSame([...group.sawCluster], [2, 3]);
+  group.start(1);
+  t.equal(await group.introduce(1), 'takes part');
+  for (const id of [2, 3]) t.equal(await group.introduce(id), 'refused');
+});
+
+t.test('a store of another cluster does not keep a complete group from forming', async (t) => {
+  const group = new Group(3);
+  for (const id of [1, 2, 3]) group.start(id);
+  group.storeCalls(1);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
 });
 

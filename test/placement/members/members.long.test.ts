@@ -1,10 +1,13 @@
+import { once } from 'node:events';
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { AdminClient } from '../../../src/client/index.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import { MembersMeetRequest, MembersService } from '../../../src/net/gen/skerry/v1/members.js';
+import { PlacementService, StoreSessionRequest } from '../../../src/net/gen/skerry/v1/placement.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { prepareDataDirectory } from '../../../placement/group/member_directory.js';
+import { transportClusterId } from '../../../placement/placement_server.js';
 import { assertRejects } from '../../support/assertions.js';
 import type { RunningMember } from '../support/running_members.js';
 import { call, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';
@@ -71,6 +74,30 @@ t.test('a member that lost its disk, or has an old copy of it, is rejected by th
     (await admin.listMembers()).some((m) => m.leader),
     'the others still serve',
   );
+});
+
+t.test('a majority forms a new cluster, unless a store of an existing one has called', async (t) => {
+  const startMajority = async () => {
+    const dataDir = freshDirectory();
+    const list = (await freePorts(3)).map((port, at) => ({ id: at + 1, address: `127.0.0.1:${port}` }));
+    const start = (id: number): Promise<RunningMember> => startMember(dataDir, id, list, { raft: raftOfSeveral });
+    const members = await Promise.all([start(1), start(2)]);
+    t.teardown(() => Promise.all(members.map((m) => m.stop())));
+    return { members, transportId: transportClusterId(list.map(({ id, address }) => ({ memberId: id, address }))) };
+  };
+  const { members: called, transportId } = await startMajority();
+  const { path, requestSerialize, responseDeserialize } = PlacementService.storeSession;
+  const session = called[0].placement.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
+  session.end(StoreSessionRequest.fromPartial({ clusterId: 8, storeId: 1 }));
+  await once(session, 'data');
+
+  // This group starts later, so the first one has finished listening when this one has a leader.
+  await untilLed((await startMajority()).members);
+  for (const { placement } of called) {
+    const request = MembersMeetRequest.fromPartial({ transportId, memberId: 3, directoryId: 'third' });
+    const { error, takesPart } = await call(placement, MembersService.meet, request);
+    t.strictSame({ error, takesPart }, { error: undefined, takesPart: false });
+  }
 });
 
 t.test('a directory that has never participated cannot join while no member responds', async (t) => {

@@ -150,6 +150,8 @@ export interface MembersMeetResponse {
   late: boolean;
   /** The first directory that the responding member has seen for each member. Earlier releases send none. */
   firstDirectories: MemberDirectoryId[];
+  /** True if a store of an existing cluster has called the responding member, which does not participate yet. */
+  storeHasCalled?: boolean | undefined;
 }
 
 /** The id of the data directory with which a placement member has run. */
@@ -1123,7 +1125,15 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
 };
 
 function createBaseMembersMeetResponse(): MembersMeetResponse {
-  return { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false, firstDirectories: [] };
+  return {
+    error: undefined,
+    memberId: 0,
+    directoryId: '',
+    takesPart: false,
+    late: false,
+    firstDirectories: [],
+    storeHasCalled: undefined,
+  };
 }
 
 export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
@@ -1145,6 +1155,9 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
     }
     for (const v of message.firstDirectories) {
       MemberDirectoryId.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.storeHasCalled !== undefined) {
+      writer.uint32(56).bool(message.storeHasCalled);
     }
     return writer;
   },
@@ -1210,6 +1223,14 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
             message.firstDirectories.push(MemberDirectoryId.decode(reader, reader.uint32()));
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.storeHasCalled = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1233,6 +1254,7 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
     message.takesPart = object.takesPart ?? false;
     message.late = object.late ?? false;
     message.firstDirectories = object.firstDirectories?.map((e) => MemberDirectoryId.fromPartial(e)) || [];
+    message.storeHasCalled = object.storeHasCalled ?? undefined;
     return message;
   },
 };
