@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { callRequirements } from '../src/access/call_requirements.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
+import type { DirectoryLock } from '../src/base/locks/directory_lock.js';
 import type { Logger } from '../src/base/logger.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
 import { type Runtime, sleep } from '../src/base/runtime.js';
@@ -30,6 +31,7 @@ import type { MemberDirectory, MemberIdentity } from './group/member_directory.j
 import {
   MemberDirectoryError,
   loadIdentity,
+  lockMemberDirectory,
   lostRowsError,
   prepareDataDirectory,
   saveIdentity,
@@ -90,6 +92,7 @@ export class PlacementServer {
   readonly #tls: ServerTlsSetup | null;
   readonly #dial: Dial;
   readonly #connections: MemberConnections;
+  #lock: DirectoryLock | null = null;
   #identity: MemberIdentity | null = null;
   #boundAddress = '';
 
@@ -137,11 +140,12 @@ export class PlacementServer {
    * Resolves when the server is listening. In a single-member group, the member is the leader and has
    * bootstrapped the cluster by then. A member of a larger group does not wait for the others. If this method
    * fails, call close() to clean up.
-   * @throws MemberDirectoryError, EngineError, RaftLogError, BindError
+   * @throws DirectoryInUseError, MemberDirectoryError, EngineError, RaftLogError, BindError
    */
   async start(): Promise<void> {
     const { config, logger, fatal } = this.#options;
     const runtime = this.#runtime;
+    this.#lock = lockMemberDirectory(config.dataDir);
     const { directory, members } = await this.#resolveMembership(config);
     let { identity } = directory;
     const binding = await selectBinding(config.engine, {
@@ -357,6 +361,8 @@ export class PlacementServer {
     const dashboard = this.#dashboard;
     const member = this.#member;
     const engine = this.#engine;
+    const lock = this.#lock;
+    this.#lock = null;
     this.#grpc = null;
     this.#metrics = null;
     this.#dashboard = null;
@@ -370,6 +376,7 @@ export class PlacementServer {
     await metrics?.close();
     await dashboard?.close();
     await engine?.close();
+    lock?.release();
   }
 
   async #untilBootstrapped(member: PlacementMember): Promise<void> {

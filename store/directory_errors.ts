@@ -2,6 +2,3 @@
 export class StoreDirectoryError extends Error {
   override readonly name = 'StoreDirectoryError';
 }
-
-/** Another running process has the directory open. */
-export class StoreDirectoryInUseError extends StoreDirectoryError {}

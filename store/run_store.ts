@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { exitCodes } from '../src/base/config/exit_codes.js';
 import { runServer } from '../src/server/run_server.js';
-import { StoreDirectoryError, StoreDirectoryInUseError } from './directory_errors.js';
+import { StoreDirectoryError } from './directory_errors.js';
 import { PlacementRejection } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';
 import { needsSupervisor } from './supervisor/process_plan.js';
@@ -35,7 +35,6 @@ export function main(argv: readonly string[]): Promise<void> {
       ready: (server) => server.ready(),
       chooseExitCode: (error) => {
         if (error instanceof StoreStartError) return error.exitCode;
-        if (error instanceof StoreDirectoryInUseError) return exitCodes.conflict;
         return error instanceof StoreDirectoryError || error instanceof PlacementRejection ? exitCodes.usage : null;
       },
     },

@@ -1,14 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import {
-  closeSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  unlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   type ClusterVersion,
@@ -17,16 +8,16 @@ import {
   versionConflict,
 } from '../src/model/cluster_version.js';
 import { describeMigrationNeeded, needsMigration } from '../src/compat/directories.js';
+import { type DirectoryLock, lockStoreDirectory } from '../src/base/locks/directory_lock.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../src/storage/rocksdb/load_binding.js';
-import { StoreDirectoryError, StoreDirectoryInUseError } from './directory_errors.js';
-import { findDirectoryHolder, lockDirectory } from './directory_lock.js';
+import { StoreDirectoryError } from './directory_errors.js';
 
 /**
  * A store's data directory:
  *
  *     identity     JSON: format version, ids, number of starts, RocksDB binding, cluster version
- *     lock         pid of the process that has it open
+ *     lock         pid of the process that has it open (directory_lock.ts)
  *     raftlog/ engine/ staging/
  *
  * A directory is rejected if another running process has it open, if it has another format version, or if its
@@ -68,8 +59,10 @@ export class StoreDirectory {
   readonly enginePath: string;
   readonly stagingPath: string;
   identity: StoreIdentity;
+  readonly #lock: DirectoryLock;
 
-  private constructor(path: string, identity: StoreIdentity) {
+  private constructor(path: string, identity: StoreIdentity, lock: DirectoryLock) {
+    this.#lock = lock;
     this.path = path;
     this.raftLogPath = join(path, 'raftlog');
     this.enginePath = join(path, 'engine');
@@ -77,12 +70,15 @@ export class StoreDirectory {
     this.identity = identity;
   }
 
-  /** Opens or creates a directory, and increments its incarnation. @throws StoreDirectoryError */
+  /**
+   * Opens or creates a directory, and increments its incarnation.
+   * @throws DirectoryInUseError, StoreDirectoryError
+   */
   static open(path: string): StoreDirectory {
     mkdirSync(path, { recursive: true, mode: 0o700 });
-    lockDirectory(path, 'lock');
+    const lock = lockStoreDirectory(path);
     try {
-      const known = readIdentity(path);
+      const known = readStoreIdentity(path);
       const fresh = {
         formatVersion: directoryFormatVersion,
         clusterId: 0,
@@ -90,11 +86,11 @@ export class StoreDirectory {
         directoryId: randomUUID(),
         incarnation: 0,
       };
-      const directory = new StoreDirectory(path, known ?? fresh);
+      const directory = new StoreDirectory(path, known ?? fresh, lock);
       directory.update({ incarnation: directory.identity.incarnation + 1 });
       return directory;
     } catch (error) {
-      unlinkSync(join(path, 'lock'));
+      lock.release();
       throw error;
     }
   }
@@ -125,33 +121,25 @@ export class StoreDirectory {
 
   /** Releases the lock. */
   close(): void {
-    unlinkSync(join(this.path, 'lock'));
+    this.#lock.release();
   }
-}
-
-/**
- * Reads a directory's identity without locking or changing the directory. Returns null if it has none.
- * @throws StoreDirectoryInUseError if a running process has it open
- * @throws StoreDirectoryError if its identity is corrupt or has another format version
- */
-export function peekStoreDirectory(path: string): StoreIdentity | null {
-  const pid = findDirectoryHolder(path);
-  if (pid !== null)
-    throw new StoreDirectoryInUseError(`data directory ${path} is in use by process ${pid}: stop it first`);
-  return readIdentity(path);
 }
 
 /** Whether no store has registered with this directory. An unreadable identity counts as a registered one. */
 export function isNewDirectory(path: string): boolean {
   try {
-    return (readIdentity(path)?.storeId ?? 0) === 0;
+    return (readStoreIdentity(path)?.storeId ?? 0) === 0;
   } catch (error) {
     if (error instanceof StoreDirectoryError) return false;
     throw error;
   }
 }
 
-function readIdentity(path: string): StoreIdentity | null {
+/**
+ * Reads a directory's identity. Returns null if it has none.
+ * @throws StoreDirectoryError if its identity is corrupt or has another format version
+ */
+export function readStoreIdentity(path: string): StoreIdentity | null {
   let text: string;
   try {
     text = readFileSync(join(path, 'identity'), 'utf8');

@@ -1,8 +1,10 @@
 import { randomUUID } from 'node:crypto';
+import { mkdirSync } from 'node:fs';
 import { mkdir, open, readFile, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { describeMigrationNeeded, needsMigration } from '../../src/compat/directories.js';
+import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
 import { hasCode } from '../../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
 
@@ -62,9 +64,15 @@ export interface MemberDirectory {
   readonly stagingPath: string;
 }
 
+/** Locks a member's data directory, which it creates if necessary. @throws DirectoryInUseError */
+export function lockMemberDirectory(path: string): DirectoryLock {
+  mkdirSync(path, { recursive: true, mode: 0o700 });
+  return lockDirectory(path, 'exclusive');
+}
+
 /**
- * Creates a member's data directory, or verifies that an existing one belongs to this member. The engine's
- * lock file keeps other processes out.
+ * Creates a member's data directory, or verifies that an existing one belongs to this member. The caller
+ * holds its lock.
  */
 export async function prepareDataDirectory(
   path: string,

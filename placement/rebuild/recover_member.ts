@@ -1,6 +1,8 @@
 import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { ConfigError } from '../../src/base/config/config_schema.js';
+import { DirectoryInUseError, type DirectoryLock } from '../../src/base/locks/directory_lock.js';
 import { silentLogger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { loadServerTls, requireName } from '../../src/server/tls_settings.js';
@@ -10,11 +12,13 @@ import { readLostRows } from '../../src/storage/rocksdb/rebuild.js';
 import { RaftLogError } from '../../src/consensus/log/log_error.js';
 import { NodeDisk } from '../../src/consensus/log/node_disk.js';
 import { openRaftLog } from '../../src/consensus/log/raft_log.js';
+import type { Dial } from '../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../src/net/rpc/grpc_channel.js';
 import { parseHostPort } from '../../src/net/transport/port/host_port.js';
 import {
   checkOwner,
   loadIdentity,
+  lockMemberDirectory,
   type MemberIdentity,
   prepareDataDirectory,
   saveIdentity,
@@ -47,22 +51,46 @@ export interface RecoverMemberOptions {
  * @throws PlacementRecoveryError, ConfigError, MemberDirectoryError
  */
 export async function recoverMember(options: RecoverMemberOptions): Promise<PlacementRecoveryPlan> {
-  const { config, runtime, seeds, planId } = options;
+  const { config, runtime, planId } = options;
   const address = validatedAddress(config);
   const tls = loadServerTls(config, 'placement', runtime, silentLogger);
   requireName(tls, address);
+  const dial = dialGrpc(runtime, tls?.dialling('store'));
+  // A plan alone does not create the directory.
+  const lock = planId === null && !existsSync(config.dataDir) ? null : lockForRecovery(config.dataDir);
+  try {
+    return await recoverLocked(options, address, dial);
+  } finally {
+    lock?.release();
+  }
+}
+
+function lockForRecovery(dataDir: string): DirectoryLock {
+  try {
+    return lockMemberDirectory(dataDir);
+  } catch (error) {
+    throw explainOpenFailure(dataDir, error);
+  }
+}
+
+async function recoverLocked(
+  options: RecoverMemberOptions,
+  address: string,
+  dial: Dial,
+): Promise<PlacementRecoveryPlan> {
+  const { config, runtime, seeds, planId } = options;
   const identity = await loadIdentity(config.dataDir);
   if (identity !== null && config.join.length === 0) checkOwner(config.dataDir, identity, config.memberId);
   const member = { memberId: identity?.memberId ?? config.memberId, address };
   const recover = async (old: MemberStorage | null): Promise<PlacementRecoveryPlan> => {
     const found = old === null ? null : await readSurvivor(old);
-    const rebuild = { runtime, dial: dialGrpc(runtime, tls?.dialling('store')), seeds, found, member };
+    const rebuild = { runtime, dial, seeds, found, member };
     if (planId === null) return planPlacementRecovery(rebuild);
     const group = await applyPlacementRecovery(rebuild, planId);
     await installGroup(options, identity, group);
     return group.plan;
   };
-  // The old engine stays open throughout, because its lock keeps the member from being started.
+  // The old engine stays open throughout, because only its lock keeps a member of 0.3.0 from being started.
   return identity === null ? recover(null) : withStorage(options, identity, (old) => recover(old));
 }
 
@@ -136,7 +164,7 @@ async function withStorage<T>(
 }
 
 function explainOpenFailure(dataDir: string, error: unknown): unknown {
-  if (error instanceof EngineError && error.code === 'locked') {
+  if (error instanceof DirectoryInUseError || (error instanceof EngineError && error.code === 'locked')) {
     return new PlacementRecoveryError('PLACEMENT_ALIVE', `a placement member is running in ${dataDir}: stop it first`);
   }
   if (!(error instanceof EngineError || error instanceof RaftLogError)) return error;

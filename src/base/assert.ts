@@ -5,7 +5,8 @@
  *   schema, key encoding, backoff and deadlines, and the clock, disk and logging interfaces (runtime.ts,
  *   disk.ts, logger.ts).
  * - It does not contain code that only one directory needs, or I/O, clocks and randomness. The exceptions are
- *   node_runtime.ts and real_time.ts, which implement the clock that is injected elsewhere.
+ *   node_runtime.ts and real_time.ts, which implement the clock that is injected elsewhere, and locks/,
+ *   which every program uses to lock a data directory.
  *
  * Assertions stay enabled in production. A violated invariant terminates the process, because a store that
  * continued could lose an acknowledged write (see docs/internals/design.md).

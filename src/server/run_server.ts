@@ -4,6 +4,7 @@ import type { z } from 'zod';
 import { AssertionError } from '../base/assert.js';
 import { ConfigError, resolveConfig } from '../base/config/config_schema.js';
 import { exitCodes } from '../base/config/exit_codes.js';
+import { DirectoryInUseError } from '../base/locks/directory_lock.js';
 import type { Logger } from '../base/logger.js';
 import { redactSecrets } from '../base/redact.js';
 import { errorMessage } from '../base/thrown.js';
@@ -144,7 +145,7 @@ function formatErrorLines(error: unknown): readonly string[] {
 
 function chooseExitCode(error: unknown): number {
   const isInUse = error instanceof AddressInUseError || (error instanceof EngineError && error.code === 'locked');
-  if (isInUse) return exitCodes.conflict;
+  if (isInUse || error instanceof DirectoryInUseError) return exitCodes.conflict;
   return error instanceof ConfigError || error instanceof BindError ? exitCodes.usage : exitCodes.failure;
 }
 

@@ -1,15 +1,18 @@
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../../src/base/config/config_schema.js';
+import {
+  type DirectoryLock,
+  findDirectoryHolder,
+  lockSupervisorDirectory,
+} from '../../src/base/locks/directory_lock.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
 import type { OwnProcess } from '../../src/server/run_server.js';
 import { loadServerTls, requireName } from '../../src/server/tls_settings.js';
 import { orphanWaitMsMax, pollMs } from '../limits.js';
 import { type StoreConfig, storeConfigProblems } from '../store_config.js';
-import { findDirectoryHolder, lockDirectory } from '../directory_lock.js';
 import { isNewDirectory } from '../store_directory.js';
 import { measureMachine } from './machine_resources.js';
 import { type PlannedProcess, planProcesses } from './process_plan.js';
@@ -17,7 +20,6 @@ import { SupervisedStore } from './supervised_store.js';
 
 /** The variable that marks a supervised store. Its value is the store's index. */
 const indexVariable = 'SKERRY_SUPERVISED_INDEX';
-const lockFile = 'supervisor.lock';
 
 /** A store could not start. It has written the cause to the standard error. */
 export class StoreStartError extends Error {
@@ -49,7 +51,7 @@ export class Supervisor {
   readonly #plans: readonly PlannedProcess[];
   readonly #stores: SupervisedStore[] = [];
   #ready: readonly object[] = [];
-  #hasLock = false;
+  #lock: DirectoryLock | null = null;
   #closing: Promise<void> | null = null;
 
   /** @throws ConfigError */
@@ -72,13 +74,12 @@ export class Supervisor {
   /**
    * Resolves when every store is serving or has failed once. A store that has served before may fail without
    * stopping the others, for example with a corrupt directory. A new one that fails is misconfigured.
-   * @throws StoreDirectoryInUseError, StoreStartError
+   * @throws DirectoryInUseError, StoreStartError
    */
   async start(): Promise<void> {
     const { config, logger } = this.#own;
     mkdirSync(config.dataDir, { recursive: true, mode: 0o700 });
-    lockDirectory(config.dataDir, lockFile);
-    this.#hasLock = true;
+    this.#lock = lockSupervisorDirectory(config.dataDir);
     try {
       const outcomes = await Promise.all(this.#plans.map((plan) => this.#startStore(plan)));
       const [first] = outcomes;
@@ -101,7 +102,7 @@ export class Supervisor {
 
   async #closeAll(): Promise<void> {
     await Promise.all(this.#stores.map((store) => store.stop()));
-    if (this.#hasLock) rmSync(join(this.#own.config.dataDir, lockFile), { force: true });
+    this.#lock?.release();
   }
 
   /** Returns the store's ready fields, or its failure if the other stores may run without it. */

@@ -23,7 +23,7 @@ t.test('a directory that is open is rejected, also within one process', async (t
   const path = join(testDirectory(t), 'data');
   const open = StoreDirectory.open(path);
   assertThrows(t, () => StoreDirectory.open(path), {
-    name: 'StoreDirectoryError',
+    name: 'DirectoryInUseError',
     message: new RegExp(`process ${process.pid}`),
   });
   open.close();

@@ -21,7 +21,6 @@ import {
 import { type GrpcServer, startGrpcServer } from '../../src/net/transport/port/grpc_server.js';
 import { AddressInUseError } from '../../src/net/transport/port/host_port.js';
 import { encodeBatchRequest, decodeBatchResponse, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
-import { StoreDirectoryError } from '../../store/directory_errors.js';
 import { PlacementRejection } from '../../store/placement/registration.js';
 import { type StoreConfig, storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
 import { StoreServer } from '../../store/store_server.js';
@@ -226,7 +225,7 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   const root = testDirectory(t);
   const dataDir = join(root, 'store');
   const { server, fatals } = await startStore(placement, dataDir);
-  await assertRejects(t, startStore(placement, dataDir), StoreDirectoryError);
+  await assertRejects(t, startStore(placement, dataDir), { name: 'DirectoryInUseError' });
   const other = join(root, 'other');
   // The running store reports its address in the background.
   while (placement.registrations.length < 2) await new Promise<void>((resolve) => setImmediate(resolve));

@@ -1,5 +1,6 @@
 import { exitCodes } from '../../base/config/exit_codes.js';
 import { BackupError } from '../backup/backup_target.js';
+import { DirectoryInUseError } from '../../base/locks/directory_lock.js';
 import { redactSecrets } from '../../base/redact.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
@@ -47,6 +48,7 @@ export class CommandError extends Error {
 
 export function chooseExitCode(error: unknown): number {
   if (error instanceof CommandError) return error.exitCode;
+  if (error instanceof DirectoryInUseError) return exitCodes.conflict;
   if (error instanceof BackupError && error.code === 'NOT_FOUND') return exitCodes.notFound;
   if (error instanceof BackupError && ['RUNNING', 'NO_HISTORY'].includes(error.code)) return exitCodes.conflict;
   return error instanceof SkerryError ? byCode[error.code] : exitCodes.failure;

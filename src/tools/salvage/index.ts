@@ -19,6 +19,7 @@ import { join } from 'node:path';
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
 import { backupNames, newBackupName, type SavedKeyspace, writeManifest } from '../backup/manifest.js';
 import { type LocationOptions, openLocation } from '../backup/open_target.js';
+import type { DirectoryLock } from '../../base/locks/directory_lock.js';
 import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { EngineError } from '../../storage/engine.js';
@@ -28,7 +29,13 @@ import type { TransactionCounts } from './resolve_transactions.js';
 import { SalvageError } from './salvage_error.js';
 import { type SalvagedRange, saveKeyspace } from './save_keyspace.js';
 import { saveSettings } from './save_settings.js';
-import { checkOutside, checkUnchanged, identifyDirectory, type SourceDirectory } from './source_directory.js';
+import {
+  checkOutside,
+  checkUnchanged,
+  identifyDirectory,
+  lockSource,
+  type SourceDirectory,
+} from './source_directory.js';
 import { readPlacementState } from './stopped_placement.js';
 import { StoppedStore } from './stopped_store.js';
 
@@ -56,6 +63,16 @@ export interface SalvageReport {
 
 /** @throws SalvageError, BackupError */
 export async function salvage(options: SalvageOptions): Promise<SalvageReport> {
+  const locks: DirectoryLock[] = [];
+  try {
+    for (const path of options.directories) locks.push(lockSource(path));
+    return await salvageLocked(options);
+  } finally {
+    for (const lock of locks) lock.release();
+  }
+}
+
+async function salvageLocked(options: SalvageOptions): Promise<SalvageReport> {
   const sources = options.directories.map(identifyDirectory);
   checkSources(sources);
   checkOutside(options.workDirectory, sources);

@@ -1,10 +1,9 @@
-import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve, sep } from 'node:path';
 import { z } from 'zod';
 import { storagePaths } from '../../../placement/group/member_directory.js';
-import { findDirectoryHolder } from '../../../store/directory_lock.js';
 import { supportedVersions } from '../../model/cluster_version.js';
-import { hasCode } from '../../base/thrown.js';
+import { DirectoryInUseError, type DirectoryLock, lockDirectory } from '../../base/locks/directory_lock.js';
 import { needsMigration } from '../../compat/directories.js';
 import { format1 } from '../../compat/migration.js';
 import { type BindingName, bindingNames } from '../../storage/rocksdb/load_binding.js';
@@ -43,16 +42,23 @@ const memberIdentity = z.object({
   engineBinding,
 });
 
+/** Keeps servers from starting in a directory while it is read. @throws SalvageError */
+export function lockSource(path: string): DirectoryLock {
+  if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) throw notDataDirectory(path);
+  try {
+    return lockDirectory(path, 'shared');
+  } catch (error) {
+    throw error instanceof DirectoryInUseError ? new SalvageError('IN_USE', error.message) : error;
+  }
+}
+
 /** Identifies a directory by its identity file. @throws SalvageError */
 export function identifyDirectory(path: string): SourceDirectory {
   const identity = readIdentity(path);
-  const source = { ...identity, path, fingerprint: computeFingerprint(identity) };
-  const pid = (source.kind === 'store' ? findDirectoryHolder(path) : null) ?? findEngineHolder(source.enginePath);
-  if (pid !== null) throw new SalvageError('IN_USE', `${path} is in use by process ${pid}: stop it first`);
-  return source;
+  return { ...identity, path, fingerprint: computeFingerprint(identity) };
 }
 
-/** Detects a server that this machine cannot see, such as one in another container. @throws SalvageError */
+/** Detects a server that the lock does not exclude, such as one on another machine. @throws SalvageError */
 export function checkUnchanged({ path, fingerprint, ...paths }: SourceDirectory): void {
   if (computeFingerprint(paths) === fingerprint) return;
   throw new SalvageError('IN_USE', `${path} changed while it was read: stop its server, and run the command again`);
@@ -74,10 +80,7 @@ function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint
     const format = needsMigration('placement', member) ? format1 : currentFormat;
     return { kind: 'placement', id: memberId, clusterId: 0, format, binding, ...storagePaths(path, member) };
   }
-  if (!existsSync(join(path, 'identity'))) {
-    const message = `${path} is not the data directory of a store or placement member: it has no identity file`;
-    throw new SalvageError('NOT_FOUND', message);
-  }
+  if (!existsSync(join(path, 'identity'))) throw notDataDirectory(path);
   const identity = parseFile(join(path, 'identity'), storeIdentity);
   const version = identity.clusterVersion?.required ?? 1;
   if (version > supportedVersions.max) {
@@ -93,6 +96,11 @@ function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint
     enginePath: join(path, 'engine'),
     logPath: join(path, 'raftlog'),
   };
+}
+
+function notDataDirectory(path: string): SalvageError {
+  const message = `${path} is not the data directory of a store or placement member: it has no identity file`;
+  return new SalvageError('NOT_FOUND', message);
 }
 
 function parseFile<T>(path: string, schema: z.ZodType<T>): T {
@@ -117,27 +125,6 @@ function computeFingerprint({ enginePath, logPath }: Pick<SourceDirectory, 'engi
       return `${file} ${stats?.size ?? 0} ${stats?.mtimeMs ?? 0}`;
     })
     .join('\n');
-}
-
-/** Returns a process that has the engine's lock file open. Placement members have no other lock. */
-function findEngineHolder(enginePath: string): number | null {
-  const lock = resolveRealPath(join(enginePath, 'LOCK'));
-  for (const pid of ifVisible(() => readdirSync('/proc')) ?? []) {
-    if (!/^\d+$/.test(pid)) continue;
-    const descriptors = ifVisible(() => readdirSync(`/proc/${pid}/fd`)) ?? [];
-    if (descriptors.some((fd) => ifVisible(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) === lock)) return Number(pid);
-  }
-  return null;
-}
-
-/** Returns null for a process that has exited or belongs to another user, and on systems without /proc. */
-function ifVisible<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch (error) {
-    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].some((code) => hasCode(error, code))) return null;
-    throw error;
-  }
 }
 
 /** Resolves the symbolic links in the part of a path that exists. */

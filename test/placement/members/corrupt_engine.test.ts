@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { lockMemberDirectory } from '../../../placement/group/member_directory.js';
 import { placementConfigSchema } from '../../../placement/placement_config.js';
 import { recoverMember } from '../../../placement/rebuild/recover_member.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
@@ -30,4 +31,16 @@ t.test('a member whose engine lost rows in a rebuild neither starts nor serves a
   const config = placementConfigSchema.parse({ memberId: 1, members: { 1: '127.0.0.1:4000' }, dataDir });
   const plan = recoverMember({ config, runtime: nodeRuntime(), seeds: [], planId: null });
   await assertRejects(t, plan, /lost rows.*use another surviving member/);
+});
+
+t.test('neither a member nor a recovery writes to a locked directory', async (t) => {
+  const root = testDirectory(t);
+  const dataDir = join(root, 'member-1');
+  const lock = lockMemberDirectory(dataDir);
+  await assertRejects(t, startMember(root), { name: 'DirectoryInUseError' });
+  const config = placementConfigSchema.parse({ memberId: 1, members: { 1: '127.0.0.1:4000' }, dataDir });
+  const recovery = recoverMember({ config, runtime: nodeRuntime(), seeds: [], planId: 'any' });
+  await assertRejects(t, recovery, { name: 'PlacementRecoveryError', message: /is running in/ });
+  t.strictSame(readdirSync(dataDir), []);
+  lock.release();
 });

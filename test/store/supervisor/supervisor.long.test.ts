@@ -8,7 +8,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { connect } from '../../../src/client/index.js';
-import { findDirectoryHolder } from '../../../store/directory_lock.js';
+import { findDirectoryHolder } from '../../../src/base/locks/directory_lock.js';
 import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';

@@ -180,7 +180,7 @@ t.test('wrong arguments are rejected before anything is written', async (t) => {
     return join(path, '..');
   };
   const running = copyOf(third);
-  writeFileSync(join(running, 'lock'), `${process.pid} unknown\n`);
+  writeFileSync(join(running, 'lock'), `${process.ppid} unknown\n`);
   const cases = [
     [[join(parent, 'absent')], 'NOT_FOUND', /has no identity file/],
     [[placement], 'INVALID', /none of the directories belongs to a store/],

@@ -3,8 +3,9 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { hasCode } from '../../../base/thrown.js';
 import type { StoreIdentity } from '../../../../store/store_directory.js';
-import { StoreDirectoryError, StoreDirectoryInUseError } from '../../../../store/directory_errors.js';
-import { peekStoreDirectory } from '../../../../store/store_directory.js';
+import { lockDirectory } from '../../../base/locks/directory_lock.js';
+import { StoreDirectoryError } from '../../../../store/directory_errors.js';
+import { readStoreIdentity } from '../../../../store/store_directory.js';
 import { openReadOnly, NodeDisk } from '../../../consensus/log/node_disk.js';
 import type { DecodedEntry, InspectedCommand, InspectedGroup } from '../../../consensus/log/opening/inspect_log.js';
 import type { InspectedSegment, LogInspection, LogReport } from '../../../consensus/log/opening/inspect_log.js';
@@ -203,14 +204,23 @@ async function inspect(path: string, flags: InspectFlags): Promise<void> {
   if (!statSync(path, { throwIfNoEntry: false })?.isDirectory()) {
     throw new CommandError(exitCodes.notFound, `${path} is not a directory`);
   }
+  const lock = lockDirectory(path, 'shared');
+  try {
+    await inspectLocked(path, flags);
+  } finally {
+    lock.release();
+  }
+}
+
+async function inspectLocked(path: string, flags: InspectFlags): Promise<void> {
   const json = wantsJson();
-  const identity = peekStoreDirectory(path);
+  const identity = readStoreIdentity(path);
   const inspection = await inspectRaftLog(readOnlyFiles, join(path, 'raftlog'));
   try {
     const all = inspection.report;
     const raftLog = flags.shard === undefined ? all : onlyShard(all, flags.shard);
-    // Check again: if the store has started meanwhile, the files that were read may be inconsistent.
-    peekStoreDirectory(path);
+    // A store of 0.3.0 ignores the lock. If one has started meanwhile, the files may be inconsistent.
+    lockDirectory(path, 'shared').release();
     if (flags.entries === true && flags.shard !== undefined) await printEntries(inspection, flags.shard, json);
     else {
       const inspected = { directory: path, identity, raftLog, engine: engineView(join(path, 'engine')) };
@@ -225,10 +235,7 @@ async function inspect(path: string, flags: InspectFlags): Promise<void> {
 
 /** Maps directory and Raft log errors to their exit codes. */
 function withExitCodes(error: unknown): unknown {
-  if (error instanceof StoreDirectoryError) {
-    const busy = error instanceof StoreDirectoryInUseError;
-    return new CommandError(busy ? exitCodes.conflict : exitCodes.failure, error.message);
-  }
+  if (error instanceof StoreDirectoryError) return new CommandError(exitCodes.failure, error.message);
   if (!(error instanceof RaftLogError)) return error;
   return new CommandError(
     error.code === 'noLog' ? exitCodes.notFound : exitCodes.failure,

@@ -1,5 +1,7 @@
 import { once } from 'node:events';
+import { mkdirSync } from 'node:fs';
 import { Command } from 'commander';
+import { lockDirectory } from '../../../base/locks/directory_lock.js';
 import { stopGraceMs } from '../../local_cluster/limits.js';
 import { ChildCommand } from '../child_command.js';
 import { commonOptions, wholeNumber } from '../command_context.js';
@@ -89,6 +91,9 @@ async function playground(flags: PlaygroundFlags): Promise<void> {
 
 /** @returns the exit code */
 async function run(flags: PlaygroundFlags, print: (text: string) => void, aborted: AbortSignal): Promise<number> {
+  if (flags.dataDir !== undefined) mkdirSync(flags.dataDir, { recursive: true });
+  // The servers lock only their own directories, and the layout, certificates and logs are outside those.
+  const lock = flags.dataDir === undefined ? null : lockDirectory(flags.dataDir, 'exclusive');
   let cluster: LocalCluster | null = null;
   try {
     cluster = await startLocalCluster({
@@ -116,5 +121,6 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
     return exitCodes.ok;
   } finally {
     await cluster?.stop();
+    lock?.release();
   }
 }

@@ -1,0 +1,70 @@
+/**
+ * Locks that the kernel holds. They apply to all processes that see the same file, whatever their namespaces,
+ * and end with their holder. Node.js has no call for them, so these functions run standard programs.
+ */
+import { spawnSync } from 'node:child_process';
+import { closeSync, constants, openSync } from 'node:fs';
+import { hasCode } from '../thrown.js';
+
+export type LockMode = 'shared' | 'exclusive';
+
+export type LockAttempt =
+  /** Closing the descriptor releases the lock. */
+  | { readonly kind: 'acquired'; readonly descriptor: number }
+  | { readonly kind: 'busy' }
+  | { readonly kind: 'unsupported'; readonly reason: string };
+
+/** O_SHLOCK and O_EXLOCK, with which open(2) takes the lock on macOS. Node.js does not export them. */
+const darwinLockFlags = { shared: 0x10, exclusive: 0x20 } as const;
+
+/** Takes the flock(2) lock of a file or directory without waiting. It needs only read access. */
+export function tryLock(path: string, mode: LockMode): LockAttempt {
+  if (process.platform === 'darwin') return openLocked(path, mode);
+  const descriptor = openSync(path, 'r');
+  // The lock belongs to the open file, which the child shares with this process, so it outlives the child.
+  const { error, status, signal, stderr } = spawnSync('flock', ['-n', mode === 'shared' ? '-s' : '-x', '3'], {
+    stdio: ['ignore', 'ignore', 'pipe', descriptor],
+    env: toolEnvironment(),
+    encoding: 'utf8',
+  });
+  if (status === 0) return { kind: 'acquired', descriptor };
+  closeSync(descriptor);
+  if (hasCode(error, 'ENOENT')) return { kind: 'unsupported', reason: 'flock is not installed (package util-linux)' };
+  if (status === null) throw new Error(`cannot lock ${path}: ${error?.message ?? `flock received ${signal}`}`);
+  // BusyBox also exits with 1 after an error, but then prints it.
+  return status === 1 && stderr === '' ? { kind: 'busy' } : { kind: 'unsupported', reason: stderr.trim() };
+}
+
+function openLocked(path: string, mode: LockMode): LockAttempt {
+  try {
+    const flags = constants.O_RDONLY | constants.O_NONBLOCK | darwinLockFlags[mode];
+    return { kind: 'acquired', descriptor: openSync(path, flags) };
+  } catch (error) {
+    if (hasCode(error, 'EAGAIN')) return { kind: 'busy' };
+    if (hasCode(error, 'ENOTSUP')) return { kind: 'unsupported', reason: 'its file system has no locks' };
+    throw error;
+  }
+}
+
+/** Calls fcntl(F_GETLK) for each argument. On Linux, 5 is F_GETLK, 1 is F_WRLCK, and the type comes first. */
+const recordLockProbe = `for (@ARGV) {
+  my $lock = pack('s x62', 1);
+  open(my $file, '<', $_) or next;
+  print 'locked' if fcntl($file, 5, $lock) and unpack('s', $lock) == 1;
+}`;
+
+/**
+ * Returns whether a process holds an fcntl(2) write lock on one of the files, as RocksDB does. flock(2) does
+ * not see these locks. Returns false if that cannot be determined, because Perl is not installed.
+ */
+export function hasRecordLock(paths: readonly string[]): boolean {
+  if (process.platform !== 'linux' || paths.length === 0) return false;
+  const options = { env: toolEnvironment(), encoding: 'utf8' } as const;
+  const { status, stdout } = spawnSync('perl', ['-e', recordLockProbe, '--', ...paths], options);
+  return status === 0 && stdout !== '';
+}
+
+/** A service manager may start a server without a PATH. */
+function toolEnvironment(): NodeJS.ProcessEnv {
+  return { PATH: ['/usr/bin', '/bin', ...(process.env['PATH'] ? [process.env['PATH']] : [])].join(':') };
+}
