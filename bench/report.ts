@@ -57,7 +57,7 @@ const chartLabels = {
   'Skerry JSON': 'Skerry, connect()',
   'Skerry bytes': 'Skerry, byte-level',
   'Skerry Go': 'Skerry, Go client',
-  'Skerry gRPC': 'Skerry, unary gRPC',
+  'Skerry gRPC': 'Skerry, unary Kv',
   'etcd*': 'etcd, Go client',
   dragonboat: 'dragonboat',
 };

@@ -22,7 +22,7 @@ const (
 	responseValue      = 2
 )
 
-// skerryUnary makes unary gRPC calls without a routing table, as a client in any language can. The store
+// skerryUnary makes unary calls of skerry.v1.Kv, not of the gateway, without a routing table. The store
 // that receives a call forwards it to the shard's leader.
 type skerryUnary struct {
 	connections []*grpc.ClientConn
