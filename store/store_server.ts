@@ -27,7 +27,9 @@ import { startMetricsServer } from '../src/net/transport/port/metrics.js';
 import { debugService } from './debug_service.js';
 import { storeMetrics } from './store_metrics.js';
 import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
-import { type ConnectOptions, Gateway } from '../src/frontends/gateway/index.js';
+import type { ConnectOptions } from '../src/frontends/gateway/index.js';
+import { GatewayService } from '../src/net/gen/skerry/gateway/v1/gateway.js';
+import { LazyService, type LoadedService } from './lazy_service.js';
 import type { RedisServer } from '../src/frontends/redis/index.js';
 import { withMachineLabel } from './placement/machine_label.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
@@ -68,7 +70,7 @@ export class StoreServer {
   #metrics: SocketServer | null = null;
   #redis: RedisServer | null = null;
   #denoKv: DenoKvServer | null = null;
-  #gateway: Gateway | null = null;
+  #gateway: LazyService | null = null;
   #store: Store | null = null;
   #closing: Promise<void> | null = null;
 
@@ -229,18 +231,23 @@ export class StoreServer {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: this.#tls !== null,
     };
-    this.#gateway = new Gateway({
-      cluster: () => this.#describeCluster(store),
-      admit: (caller) => store.access.admit(caller),
-      runtime: store.clusterRuntime,
-      logger,
-    });
+    this.#gateway = new LazyService(GatewayService, () => this.#loadGateway(store), logger);
     return [
       kvGrpcService(store.kv),
       this.#gateway.service,
       placementRecoveryService(recovery),
       debugService(store.access, registry),
     ];
+  }
+
+  async #loadGateway(store: Store): Promise<LoadedService> {
+    const { Gateway } = await import('../src/frontends/gateway/index.js');
+    return new Gateway({
+      cluster: () => this.#describeCluster(store),
+      admit: (caller) => store.access.admit(caller),
+      runtime: store.clusterRuntime,
+      logger: this.#options.logger,
+    });
   }
 
   /** The frontends use a cluster client with this server's identity. */

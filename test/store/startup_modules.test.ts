@@ -1,8 +1,8 @@
 import { Session } from 'node:inspector';
 import t from 'tap';
 
-t.test('a store without frontends does not load the frontends or the client', async (t) => {
-  await import('../../store/store_server.js');
+/** Returns the loaded modules of the client and the frontends, by their directory below src. */
+function listOptionalModules(): string[] {
   const loaded: string[] = [];
   const session = new Session();
   session.connect();
@@ -10,8 +10,16 @@ t.test('a store without frontends does not load the frontends or the client', as
   // The debugger reports all scripts that are already loaded before this call returns.
   session.post('Debugger.enable');
   session.disconnect();
+  const directories = loaded.flatMap((url) => /\/dist\/src\/(client|frontends\/\w+)\//.exec(url)?.[1] ?? []);
+  return [...new Set(directories)].sort();
+}
 
-  t.ok(loaded.some((url) => url.endsWith('/store/store_server.js')));
-  const unwanted = loaded.filter((url) => /\/src\/(redis|deno_kv|client)\/index\.js$/.test(url));
-  t.strictSame(unwanted, []);
+t.test('a store without frontends does not load the frontends or the client', async (t) => {
+  await import('../../store/store_server.js');
+  t.strictSame(listOptionalModules(), []);
+});
+
+t.test('the check above would notice a loaded frontend', async (t) => {
+  await import('../../src/frontends/gateway/index.js');
+  t.strictSame(listOptionalModules(), ['client', 'frontends/gateway']);
 });
