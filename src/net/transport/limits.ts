@@ -45,11 +45,15 @@ export const streamedNumbersMax = 2 * frameItemsMax;
  */
 export const openRequestsBytesMax: number = 512 * 1024 * 1024;
 
-/** The gRPC server's keepalive settings. They allow for clients that stall longer than a store does. */
+/** The gRPC server pings each client at this interval, so a live client is never silent for longer. */
 export const serverKeepaliveTimeMs = 1_000;
-export const serverKeepaliveTimeoutMs = 3_000;
 /** After this many keepalive intervals without a byte, the server destroys the socket of a gRPC client. */
-export const serverSilentIntervalsMax = 6;
+export const serverSilentIntervalsMax = 4;
+/**
+ * The time in which a client that keeps sending must acknowledge a ping. It is long, because grpc-js also
+ * counts the server's own stalls, and the time that the ping and its acknowledgement wait behind data.
+ */
+export const serverKeepaliveTimeoutMs = 300_000;
 
 /** The initial and maximum backoff between connection attempts. The delay doubles each time, with jitter. */
 export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
@@ -175,8 +179,4 @@ assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesM
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
 assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
 assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
-assert(
-  serverSilentIntervalsMax * serverKeepaliveTimeMs > serverKeepaliveTimeMs + serverKeepaliveTimeoutMs,
-  'a client has the whole keepalive timeout to acknowledge a ping',
-);
 assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');

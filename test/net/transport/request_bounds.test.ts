@@ -16,7 +16,12 @@ import { AdminService, CreateKeyspaceRequest } from '../../../src/net/gen/skerry
 import { BatchWriteRequest, KvService } from '../../../src/net/gen/skerry/v1/kv.js';
 import { RecoverService } from '../../../src/net/gen/skerry/v1/recover.js';
 import { frameMessage, MessageParser } from '../../../src/net/rpc/grpc_format.js';
-import { flowControlWindowBytes, requestNumbersMax } from '../../../src/net/transport/limits.js';
+import {
+  flowControlWindowBytes,
+  requestNumbersMax,
+  serverKeepaliveTimeMs,
+  serverSilentIntervalsMax,
+} from '../../../src/net/transport/limits.js';
 import { type GrpcServer, startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import { assertMatch } from '../../support/assertions.js';
 
@@ -118,8 +123,6 @@ t.test('the requests of unfinished calls use bounded memory', async (t) => {
   for (const stream of calls) {
     stream.on('response', (headers) => answers.push(headers['grpc-status']));
     stream.write(large);
-    // On a busy machine, decoding all requests at once would delay the keepalive beyond its timeout.
-    await new Promise((resolve) => session.ping(resolve));
   }
   while (answers.length === 0) await new Promise((resolve) => session.ping(resolve));
   t.equal(answers[0], String(status.RESOURCE_EXHAUSTED));
@@ -128,6 +131,15 @@ t.test('the requests of unfinished calls use bounded memory', async (t) => {
   for (const stream of calls) stream.close();
   await new Promise((resolve) => session.ping(resolve));
   t.equal(await send(t, server, batchWrite, large.subarray(5)), status.ABORTED, 'finished calls release their memory');
+});
+
+t.test('a server that stalls after a keepalive ping keeps the connection', async (t) => {
+  const session = await open(t, await serve(t, () => undefined));
+  await once(session, 'ping');
+  // The server runs in this thread, so it reads the acknowledgement only after its timers have run.
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, (serverSilentIntervalsMax + 1) * serverKeepaliveTimeMs);
+  const events = ['ping', 'goaway', 'close'].map((name) => once(session, name).then(() => name));
+  t.equal(await Promise.race(events), 'ping');
 });
 
 t.test('reflection stops reading requests while its responses are unread', async (t) => {

@@ -115,8 +115,8 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
 
 /**
  * Destroys a connection on which nothing arrives, although a live client acknowledges the keepalive pings.
- * grpc-js closes the session, but Node.js keeps the socket until the client has read all bytes or, after a
- * GOAWAY, has closed its side. Intervals are counted, so a pause of this process does not count as silence.
+ * Intervals are counted, so a pause of this process does not count as silence. The keepalive timeout of
+ * grpc-js would count that pause, and would leave the socket open until the client has read all bytes.
  */
 function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
   let { bytesRead } = socket;
