@@ -17,10 +17,12 @@ const firstSeed = Number(process.env['SKERRY_SALVAGE_FIRST_SEED'] ?? 1);
 const letters = ['b', 'f', 'k', 'p', 'u'];
 const writers = [0, 1, 2];
 
-t.setTimeout(600_000);
+type Change = 'split' | 'merge' | 'move';
+/** The kinds of changes that have succeeded, in any seed. */
+const succeeded = new Set<Change>();
 
 /** Requests one split, merge or move. The request may fail, for example if the shard has just changed. */
-async function reshape(admin: AdminClient, prng: Prng): Promise<void> {
+async function reshape(admin: AdminClient, prng: Prng): Promise<Change> {
   const shards = (await shardsOf(admin, 'bank')).flatMap(({ route }) => route?.shard ?? []);
   const at = prng.int(0, shards.length - 1);
   const { shardId = 0, replicas = [] } = shards[at] ?? {};
@@ -29,9 +31,9 @@ async function reshape(admin: AdminClient, prng: Prng): Promise<void> {
   const toStoreId = [1, 2, 3, 4].find((id) => replicas.every(({ storeId }) => storeId !== id)) ?? 0;
   const splitKey = Buffer.from(letters[prng.int(1, letters.length - 1)] ?? '');
   const choice = prng.random();
-  if (choice < 0.5) await admin.splitShard({ shardId, splitKey, wait: true });
-  else if (choice < 0.8) await admin.mergeShards({ shardId, targetShardId, wait: true });
-  else await admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: true });
+  if (choice < 0.5) return admin.splitShard({ shardId, splitKey, wait: true }).then(() => 'split');
+  if (choice < 0.8) return admin.mergeShards({ shardId, targetShardId, wait: true }).then(() => 'merge');
+  return admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: true }).then(() => 'move');
 }
 
 /** Writes in a transaction that has read a range, so that the crash also leaves range locks behind. */
@@ -78,7 +80,7 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     void (async () => {
       while (state.isRunning)
         await reshape(admin, prng)
-          .catch(ignoreTyped)
+          .then((change) => succeeded.add(change), ignoreTyped)
           .then(() => sleep(runtime, 20));
     })();
     await cluster.clock.advance(prng.int(300, 2_000));
@@ -109,3 +111,7 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     }
   });
 }
+
+t.test('shards have split, merged and moved before the crashes', async (t) => {
+  t.strictSame([...succeeded].sort(), ['merge', 'move', 'split']);
+});

@@ -74,11 +74,12 @@ t.test('an embedded client reads the rows that its own store has in memory witho
   const embedded = await KeyspaceClient.connect({ ...options, ownStore });
   t.teardown(() => embedded.close());
   // A leader serves such reads only while its lease holds.
-  for (let round = 0; localReads === 0; round++) {
+  for (let round = 0; localReads === 0 && round < 100; round++) {
     await client.set('local', String(round));
     const { value } = await embedded.transaction((transaction) => transaction.getEntry('local'));
     t.equal(value?.value.toString(), String(round));
   }
+  t.ok(localReads > 0, 'a read was served from memory');
 });
 
 t.test('the stamps of a restarted store prove nothing', async (t) => {
