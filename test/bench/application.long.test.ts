@@ -6,9 +6,6 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
-// This timeout only guards against hangs. Processes start slowly on a busy machine.
-t.setTimeout(280_000);
-
 function bench(command: string, env: NodeJS.ProcessEnv = {}): Promise<{ code: unknown; output: string }> {
   const args = [join(packageRoot, 'dist/bench/main.js'), ...command.split(' '), '--json='];
   return new Promise((resolve) => {

@@ -10,9 +10,6 @@ import { readOptions, UsageError, workload } from '../../bench/support/workload.
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertRejects, assertThrows } from '../support/assertions.js';
 
-// This timeout only guards against hangs. Processes start slowly on a busy machine.
-t.setTimeout(280_000);
-
 // Check this before the first test starts, because the tests put a fake etcd on the PATH.
 const noRealEtcd = (await etcdOnPath()) === null && 'no etcd on the PATH; only the fake etcd was tested';
 

@@ -8,9 +8,6 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { assertRejects } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
-// This timeout only guards against hangs. Processes start slowly on a busy machine.
-t.setTimeout(280_000);
-
 const options = { shards: 1, clients: 1 };
 
 /**

@@ -13,9 +13,7 @@ import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.j
 import { clusterFor } from '../cluster/support.js';
 import { goClientRoot, runGo, skipWithoutGo as skip } from './go_toolchain.js';
 
-// The first build downloads and compiles gRPC.
-t.setTimeout(1_100_000);
-const options = { skip, timeout: 900_000 };
+const options = { skip };
 
 /** The changes of a cluster that the Go tests can request. */
 type Actions = Readonly<Record<string, (argument: string) => Promise<unknown>>>;

@@ -19,8 +19,7 @@ import { MixedLoad } from './mixed_load.js';
 import { python, pythonClientRoot, skipWithoutPython } from './python_toolchain.js';
 import { type ClientWorker, JavaScriptWorker, spawnWorker } from './workers.js';
 
-t.setTimeout(1_100_000);
-const options = { skip: skipWithoutGo || skipWithoutPython, timeout: 1_000_000 };
+const options = { skip: skipWithoutGo || skipWithoutPython };
 
 async function startWorkers(cluster: LocalCluster): Promise<ClientWorker[]> {
   const goWorker = join(cluster.dataDir, 'worker');

@@ -6,8 +6,7 @@ import t from 'tap';
 import { clusterFor } from '../cluster/support.js';
 import { python, pythonClientRoot, runProgram, skipWithoutPython as skip } from './python_toolchain.js';
 
-t.setTimeout(1_100_000);
-const options = { skip, timeout: 900_000 };
+const options = { skip };
 
 t.test('the generated code of the Python client is up to date', options, async (t) => {
   t.equal(await runProgram([python, 'tools/generate.py', '--check']), '');

@@ -7,8 +7,6 @@ import type { ServerProcess } from '../../src/tools/local_cluster/server_process
 import { skip } from '../storage/accelerator/availability.js';
 import { changeShard, clusterFor, eventually, leaderOf, shardId, storesOf } from './support.js';
 
-t.setTimeout(300_000);
-
 const count = 1_500;
 const valueOf = (i: number): string => `${i},`.padEnd(16_000, 'v');
 const idOf = (store: ServerProcess): number => must(store.ready.storeId, 'a store id');

@@ -13,9 +13,6 @@ import { clusterFor, connectionsBetween, eventually, shardId, shardsOf, stableLe
 
 /* Tests a healthy cluster of three stores through the clients, the command and a generic gRPC client. */
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(300_000);
-
 // The test of secrets reads the logs.
 const verbose = ['--log-level', 'trace'];
 const cluster = await clusterFor(t, {

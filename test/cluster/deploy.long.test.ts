@@ -16,8 +16,6 @@ import { testDirectory } from '../support/test_directory.js';
  * are replaced, by loopback addresses and temporary directories.
  */
 
-t.setTimeout(300_000);
-
 /** A loopback network that no other test uses. */
 const network = `127.${1 + (process.pid % 250)}.${1 + ((process.pid >> 8) % 250)}`;
 const elsewhere =

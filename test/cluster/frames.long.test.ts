@@ -3,9 +3,6 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { clusterFor, eventually, metric, stableLeaders } from './support.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(300_000);
-
 const heartbeatsPerSecond = 5;
 /**
  * A store sends each of its two peers one coalesced heartbeat and one response per interval. A busy machine

@@ -8,8 +8,6 @@ import type { LocalClusterOptions } from '../../src/tools/local_cluster/local_cl
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from './support.js';
 
-t.setTimeout(300_000);
-
 const directory = mkdtempSync(join(tmpdir(), 'skerry-health-'));
 t.teardown(() => rmSync(directory, { recursive: true }));
 

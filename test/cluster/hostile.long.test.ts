@@ -20,8 +20,6 @@ import { clusterFor, eventually } from './support.js';
  * regular client keeps writing to a replicated shard.
  */
 
-t.setTimeout(590_000);
-
 const cluster = await clusterFor(t, { tls: true });
 await cluster.createKeyspace('default');
 const { tls } = cluster.connection;

@@ -5,9 +5,6 @@ import { changeShard, clusterFor, leaderOf, shardId, storesOf } from './support.
 
 /* The one cluster of real processes in the quick tier. api.long.test.ts covers the rest of the API. */
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(300_000);
-
 t.test('a cluster of real processes serves a write and a read, and moves a replica', async (t) => {
   const cluster = await clusterFor(t, { stores: 4, placementFlags: ['--balance', 'false'] });
   await cluster.createKeyspace('default');

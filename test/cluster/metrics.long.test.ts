@@ -5,9 +5,6 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { clusterFor, eventually } from './support.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(300_000);
-
 /** The store metrics that administrators depend on. Their names are stable. */
 const storeMetrics = [
   ...[

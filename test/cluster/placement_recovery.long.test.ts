@@ -19,9 +19,6 @@ import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { assertRejects } from '../support/assertions.js';
 import { changeShard, clusterFor, eventually, shardId, storesOf } from './support.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(900_000);
-
 const manual = readFileSync(join(packageRoot, 'docs/recovery.md'), 'utf8');
 const cluster = await clusterFor(t, { tls: true, placements: 3, stores: 4 });
 const { dataDir, certificates, placementAddresses: addresses } = cluster;

@@ -4,9 +4,6 @@ import { VerifyOutcome } from '../../src/net/gen/skerry/v1/admin.js';
 import { assertMatch } from '../support/assertions.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(480_000);
-
 const keyspace = 'default';
 const shards = 20;
 const keys = Array.from({ length: 200 }, (_, i) => `key/${i}`);

@@ -10,9 +10,6 @@ import { assertMatch } from '../support/assertions.js';
 import { eventually } from './support.js';
 import { testDirectory } from '../support/test_directory.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(480_000);
-
 const yearMs = 365 * 24 * 3_600_000;
 
 /** Starts a server whose Date.now() is off, and returns its address. The machine's clock is not changed. */

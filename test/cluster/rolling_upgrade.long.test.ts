@@ -11,9 +11,6 @@ import { assertMatch } from '../support/assertions.js';
 import { clusterFor } from './support.js';
 import { UpgradeLoad } from './upgrade_load.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(540_000);
-
 async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const released = await buildRelease(release);
   const { clusterVersion } = releases[release];

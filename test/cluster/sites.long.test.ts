@@ -10,8 +10,6 @@ import { assertMatch } from '../support/assertions.js';
 import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { clusterFor, eventually, metric, shardId, shardsOf } from './support.js';
 
-t.setTimeout(540_000);
-
 const shards = 24;
 const twoSites = `voters: 3
 spread: { over: [region, zone] }

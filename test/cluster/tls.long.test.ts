@@ -23,9 +23,6 @@ import { encodePreamble } from '../../src/net/transport/frames/frame_format.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, eventually } from './support.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(300_000);
-
 const runtime = nodeRuntime();
 const cluster = await clusterFor(t, { tls: true });
 await cluster.createKeyspace('default');

@@ -4,9 +4,6 @@ import { clusterFor, eventually } from '../cluster/support.js';
 import { assertRejects } from '../support/assertions.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 t.test('stores of 317fdd80 never serve a bounded read as a stale read', requiresRelease('317fdd80'), async (t) => {
   const released = await buildRelease('317fdd80');
   const cluster = await clusterFor(t, { stores: 3, root: () => released });

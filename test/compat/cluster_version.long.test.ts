@@ -13,8 +13,6 @@ import { collect } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
 import { UpgradeSteps } from './support/upgrade.js';
 
-t.setTimeout(540_000);
-
 /** Adds a placement member that runs the package at `root`. The member is removed again in any case. */
 async function joinMember(t: Test, cluster: LocalCluster, root: string): Promise<void> {
   const address = `127.0.0.1:${must((await freePorts(1))[0], 'a port')}`;

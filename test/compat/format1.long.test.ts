@@ -18,8 +18,6 @@ import { testDirectory } from '../support/test_directory.js';
  * Compares the reader of directory format 1 with the code of 45cd09f, in states that a crash rarely leaves.
  */
 
-t.setTimeout(480_000);
-
 async function importOld<Module>(path: string): Promise<Module> {
   return (await import(pathToFileURL(join(await buildRelease('45cd09f'), 'dist', path)).href)) as Module;
 }

@@ -14,8 +14,6 @@ import { testDirectory } from '../support/test_directory.js';
 
 /** A cluster of 45cd09f is filled, killed and migrated as docs/upgrading.md describes. */
 
-t.setTimeout(570_000);
-
 type Library = typeof current;
 
 /** Shards do not split or merge automatically, so that their bounds can be compared. */

@@ -4,8 +4,6 @@ import { assertMatch } from '../support/assertions.js';
 import { ended, runSkerry, startSkerry } from '../tools/cli/support/run_skerry.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
 
-t.setTimeout(600_000);
-
 t.test(
   'a cluster of 317fdd80 can be a source, and its client cannot write to the standby',
   requiresRelease('317fdd80'),

@@ -19,8 +19,6 @@ import { assertContains } from './support/service_fixtures.js';
  * previous one, and rebuilds placement from the catalog that 317fdd80 left on the store.
  */
 
-t.setTimeout(570_000);
-
 /** Plans and applies a recovery of the stopped member with the user's command. Returns the plan. */
 async function recoverPlacement({ cluster, command }: ClusterUser, flags: string[]): Promise<PlacementRecoveryPlan> {
   const file = join(cluster.dataDir, 'placement.yaml');

@@ -6,8 +6,6 @@ import { redisFixtures } from './support/redis_fixtures.js';
 import { requiresRelease } from './support/releases.js';
 import { checkStoredData } from './support/stored_data.js';
 
-t.setTimeout(570_000);
-
 const newFixtures = [historyFixture, ...queueFixtures, limitFixture, ...redisFixtures, ...backupFixtures];
 
 // With three stores, the current code replays the logs of followers, and must arrive at the leaders' rows.

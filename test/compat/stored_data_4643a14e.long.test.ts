@@ -2,8 +2,6 @@ import t from 'tap';
 import { requiresRelease } from './support/releases.js';
 import { checkStoredData } from './support/stored_data.js';
 
-t.setTimeout(570_000);
-
 // The `shard verify` of this release needs several replicas.
 t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), (t) =>
   checkStoredData(t, { release: '4643a14e', stores: 3, newFixtures: [] }),

@@ -9,7 +9,6 @@ import { testDirectory } from '../support/test_directory.js';
 
 /** Everything that a release offered must still exist (docs/upgrading.md). Add an alias; do not remove. */
 
-t.setTimeout(570_000);
 const scratch = testDirectory(t);
 
 type Surface = Readonly<Record<string, readonly string[]>>;

@@ -12,8 +12,6 @@ import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
 import { testDirectory } from '../support/test_directory.js';
 
-t.setTimeout(480_000);
-
 t.test('programs of 45cd09f work with the current servers', requiresRelease('45cd09f'), async (t) => {
   const root = await buildRelease('45cd09f');
   const old = await importEntry(root);

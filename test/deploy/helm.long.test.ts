@@ -9,8 +9,6 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
-t.setTimeout(180_000);
-
 const skipWithout = (tool: string): string | false =>
   spawnSync(tool, ['--help']).error === undefined ? false : `there is no ${tool} on the PATH`;
 const skip = skipWithout('helm');

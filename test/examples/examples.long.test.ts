@@ -9,9 +9,6 @@ import { runSkerry } from '../tools/cli/support/run_skerry.js';
 
 /** Runs the programs in examples/ against a new cluster, as their header comments describe. */
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 const cluster = await startLocalCluster({ stores: 3, redis: true });
 t.teardown(() => cluster.stop());
 

@@ -13,9 +13,6 @@ import { testDirectory } from '../support/test_directory.js';
 
 /** The history commands and examples/sqlite_copy.js, against real processes. */
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 const cluster = await startLocalCluster({ stores: 3 });
 const kv = await connect({ ...cluster.connection, timeoutMs: 60_000 });
 t.teardown(() => kv.close().then(() => cluster.stop()));

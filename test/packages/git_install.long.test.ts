@@ -9,7 +9,6 @@ import { checkExamples } from './readme_programs.js';
 /**
  * npm installs a git URL by running `npm install` and `npm pack` in a clone, so this covers both commands.
  */
-t.setTimeout(1_190_000);
 
 const projects = new Projects();
 t.teardown(() => projects.remove());

@@ -16,7 +16,6 @@ import { installTools } from './tools.js';
  * Checks that the tarballs work as the README describes when they are installed into empty projects. They are
  * packed once for all tests.
  */
-t.setTimeout(1_190_000);
 
 const projects = new Projects();
 t.teardown(() => projects.remove());

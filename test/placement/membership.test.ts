@@ -14,9 +14,6 @@ import {
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
 
-// This timeout only guards against hangs. It is generous because the machine may be busy.
-t.setTimeout(280_000);
-
 /** Adds a member, starts its machine, and waits until all members see it as a voter. */
 async function grow(group: PlacementGroup): Promise<PlacementMachine> {
   const machine = await growByOne(group);

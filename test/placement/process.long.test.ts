@@ -11,9 +11,6 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
-// This timeout only guards against hangs. It is generous because the machine may be busy.
-t.setTimeout(280_000);
-
 /** These tests run the real `skerry-placement` command. */
 const directory = testDirectory(t);
 

@@ -9,8 +9,6 @@ import { buildRelease, importEntry, requiresRelease } from '../compat/support/re
 import { call } from '../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 
-t.setTimeout(300_000);
-
 const cluster = await clusterFor(t, { stores: 1 });
 await cluster.createKeyspace('default', { replicas: 1 });
 const skerry = new SkerryCommand(packageRoot, { SKERRY_PLACEMENT: cluster.placement });

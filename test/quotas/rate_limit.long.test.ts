@@ -4,8 +4,6 @@ import { connect, type SkerryError } from '../../src/client/index.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { assertMatch } from '../support/assertions.js';
 
-t.setTimeout(180_000);
-
 const limit = 120;
 
 async function clusterWithRateLimit(t: Test) {

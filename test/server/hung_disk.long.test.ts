@@ -6,9 +6,6 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../tools/cli/support/run_skerry.js';
 import { testDirectory } from '../support/test_directory.js';
 
-// The timeout only detects hangs.
-t.setTimeout(120_000);
-
 async function start(
   t: Test,
   knowledge: 'stalled' | 'unaware',

@@ -10,9 +10,6 @@ import { ended } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
-// The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(280_000);
-
 t.test('a startup error is one plain line, with the same exit code for both servers', async (t) => {
   const directory = testDirectory(t, { file: '' });
   const cases: [string, string[], number][] = [

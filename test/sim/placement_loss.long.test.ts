@@ -1,8 +1,6 @@
 import t from 'tap';
 import { simulate } from './simulation.js';
 
-t.setTimeout(300_000);
-
 t.test('after the loss of placement disks, ids stay unique and the shards cover the keyspace', async (t) => {
   for (const seed of [2, 8, 14]) {
     const { failure, counts } = await simulate(seed, { steps: 160, placementLosses: 2 });

@@ -2,8 +2,6 @@ import t from 'tap';
 import { detectAsRecorded } from './mutants/detect.js';
 import { regressions } from './mutants/regressions.js';
 
-t.setTimeout(590_000);
-
 // seeds.long.test.ts shows that the same runs pass without the mutants.
 for (const regression of regressions) {
   t.test(`detects the bug that ${regression.about}`, async (t) => {

@@ -4,8 +4,6 @@ import { regressions } from './mutants/regressions.js';
 import { scenarioNames } from './scenarios/scenarios.js';
 import { type Outcome, type Run, simulate } from './simulation.js';
 
-t.setTimeout(590_000);
-
 /** These runs reach the marks that no scenario does. */
 const focusedRuns: readonly Run[] = [
   { seed: 3, focus: 'disks', steps: 120 },

@@ -1,8 +1,6 @@
 import t from 'tap';
 import { simulate } from './simulation.js';
 
-t.setTimeout(300_000);
-
 t.test('short runs pass, and a trace depends only on its seed', async (t) => {
   const first = await simulate(5, { steps: 40 });
   const other = await simulate(4, { steps: 40 });

@@ -32,8 +32,6 @@ import {
 import { testPacking } from './packing_contract.js';
 
 const closingTest = 'close() waits for what was asked for, refuses what comes after, and may be called again';
-/** This timeout only guards against hangs. */
-t.setTimeout(180_000);
 
 /** The contract of all engines. Each engine's test file runs it. */
 export function testEngineContract(open: () => Promise<Fixture>): void {

@@ -15,9 +15,6 @@ import { exited, linesOf, start } from './child_support.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
 import { wrapDatabase } from './wrapped_database.js';
 
-/** This timeout only guards against hangs. Processes start slowly on a busy machine. */
-t.setTimeout(180_000);
-
 const none = Buffer.alloc(0);
 const everything = { start: none, end: none, limit: 1_000_000, maxBytes: 1 << 30, reverse: false };
 

@@ -5,8 +5,6 @@ import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 
-t.setTimeout(120_000);
-
 const applied = { applied: true, current: null };
 const epoch: Epoch = { confVer: 1_000_000, version: 1 };
 const term = 1_000_000;

@@ -7,8 +7,6 @@ import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';
 import { StoreWorld } from './support/store_world.js';
 
-t.setTimeout(120_000);
-
 const applied = { applied: true, current: null };
 const places = [
   [1, 2, 3],

@@ -3,8 +3,6 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from 'tap';
 
-t.setTimeout(300_000);
-
 const program = fileURLToPath(new URL('fake_timers_program.js', import.meta.url));
 
 for (const kind of ['memory', 'processes']) {

@@ -5,8 +5,6 @@ import { startCluster } from '../../src/testing/index.js';
 import { assertRejects } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
-t.setTimeout(300_000);
-
 /** Counts the child processes. One that has exited is still listed until the next event-loop iteration. */
 async function servers(): Promise<number> {
   await setImmediate();

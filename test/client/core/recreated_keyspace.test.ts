@@ -4,8 +4,6 @@ import { startCluster } from '../../../src/testing/index.js';
 import { collect } from '../../compat/support/command.js';
 import { assertRejects } from '../../support/assertions.js';
 
-t.setTimeout(120_000);
-
 const cluster = await startCluster({ seed: 1 });
 const admin = await AdminClient.connect(cluster.connection);
 t.teardown(async () => {

@@ -4,9 +4,6 @@ import { reserveSegments } from '../../../src/consensus/log/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import { Cluster } from './cluster.js';
 
-// Thousands of turns on three hosts are slow on a busy machine.
-t.setTimeout(280_000);
-
 const segmentBytes = 16 * 1024;
 const hardMax = (96 + reserveSegments) * segmentBytes;
 const value = 'v'.repeat(4096);

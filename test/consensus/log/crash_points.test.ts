@@ -9,9 +9,6 @@ import type { Model } from './log_model.js';
 import { apply, describe, describeModel } from './log_model.js';
 import { append, create, entry, openLog } from './support.js';
 
-// Hundreds of runs are slow on a busy machine.
-t.setTimeout(280_000);
-
 /**
  * Runs a script that rolls over and recycles segments, relocates entries, truncates, compacts, resets and
  * drops. The script is crashed before each of its disk operations in turn. Recovery must then find the state

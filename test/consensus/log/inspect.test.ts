@@ -9,9 +9,6 @@ import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
-// This test is slow on a busy machine.
-t.setTimeout(280_000);
-
 const small = { segmentBytes: 4096 };
 
 /** Returns the names and contents of all files, which an inspection must not change. */

@@ -8,9 +8,6 @@ import type { Model, ModelGroup } from './log_model.js';
 import { apply, describe, describeModel, lastIndex, termAt } from './log_model.js';
 import { openLog } from './support.js';
 
-// This test is slow on a busy machine.
-t.setTimeout(280_000);
-
 /**
  * Compares the log with a model under random appends, truncations, compactions, resets, drops, loads, clean
  * restarts, process kills and power failures, across 100 groups. After a crash, the log must match the model

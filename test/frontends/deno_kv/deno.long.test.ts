@@ -6,7 +6,6 @@ import { Projects } from '../../packages/projects.js';
 import { installTools } from '../../packages/tools.js';
 
 /** Runs a program with the real Deno, installed from npm, against a cluster of real stores. */
-t.setTimeout(280_000);
 
 const projects = new Projects();
 t.teardown(() => projects.remove());

@@ -7,8 +7,6 @@ import { AdminClient } from '../../../src/client/index.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 
-t.setTimeout(120_000);
-
 await t.test('listenQueue() rejects when its user lacks a grant or its token is revoked', async (t) => {
   const cluster = await startLocalCluster({ stores: 1 });
   t.teardown(() => cluster.stop());

@@ -2,8 +2,6 @@ import t from 'tap';
 import { AdminClient } from '../../../src/client/index.js';
 import { denoKvFor } from './support.js';
 
-t.setTimeout(120_000);
-
 t.test('a connected client continues in a keyspace that was dropped and created again', async (t) => {
   const { cluster, connect } = await denoKvFor(t);
   const kv = await connect();

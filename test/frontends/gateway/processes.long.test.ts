@@ -12,8 +12,6 @@ import { blocks } from '../../support/pages.js';
 import { runSkerry } from '../../tools/cli/support/run_skerry.js';
 import { bytes, CallFailure, Caller, incrementOf } from './support.js';
 
-t.setTimeout(600_000);
-
 /** Runs a command that must succeed, and returns its output. */
 async function skerry({ environment }: LocalCluster, command: string, token?: string): Promise<string> {
   const env = { ...environment, ...(token === undefined ? {} : { SKERRY_TOKEN: token }) };

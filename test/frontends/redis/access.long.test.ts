@@ -7,9 +7,6 @@ import { clusterFor } from '../../cluster/support.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertRejects } from '../../support/assertions.js';
 
-// Real processes are slow on a busy machine.
-t.setTimeout(280_000);
-
 t.test('Redis clients use TLS, authenticate with a token, and get the permissions of its user', async (t) => {
   const cluster = await clusterFor(t, {
     stores: 2,

@@ -4,8 +4,6 @@ import { startSingleStore } from './differential/single_store.js';
 
 const entries = 100_000;
 
-t.setTimeout(300_000);
-
 t.test('a consumer group delivers, claims and drops 100,000 pending entries', async (t) => {
   const store = await startSingleStore();
   const client = new RespClient(store.port);

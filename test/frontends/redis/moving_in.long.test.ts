@@ -9,9 +9,6 @@ import { startSingleStore } from './differential/single_store.js';
 import { fillSource, readCopy } from './source_data.js';
 import { skipWithoutValkey, startValkey } from './valkey_server.js';
 
-// Real processes are slow on a busy machine.
-t.setTimeout(280_000);
-
 const skip = skipWithoutValkey('the import of a Redis server');
 
 t.test('examples/redis_import.js copies all databases with types and expiry', { skip }, async (t) => {

@@ -3,8 +3,6 @@ import { AdminClient } from '../../../src/client/index.js';
 import { eventually } from '../../cluster/support.js';
 import { redisFor } from './support.js';
 
-t.setTimeout(120_000);
-
 t.test('the ports serve a keyspace that was dropped and created again', async (t) => {
   const { cluster, connect, ports } = await redisFor(t, {}, 3);
   const [one, two] = [connect(ports[0]), connect(ports[1])];

@@ -13,8 +13,6 @@ import { testDirectory } from '../../support/test_directory.js';
 
 /* Checks the certificates of `skerry cert` with a verifier that is stricter than Node.js. */
 
-t.setTimeout(300_000);
-
 function run(program: string, ...args: string[]): { status: number | null; output: string } {
   const { status, stdout, stderr, error } = spawnSync(program, args, { encoding: 'utf8' });
   return { status, output: error === undefined ? stdout + stderr : error.message };

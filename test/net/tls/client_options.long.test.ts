@@ -9,8 +9,6 @@ import { clusterFor } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-t.setTimeout(280_000);
-
 const passphrase = 'correct horse';
 const encrypt = (file: string): string =>
   createPrivateKey(readFileSync(file))

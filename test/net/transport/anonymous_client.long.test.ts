@@ -4,8 +4,6 @@ import { certificatePaths } from '../../../src/tools/certificates/certificates.j
 import { unauthenticatedFrameBytesMax } from '../../../src/net/transport/limits.js';
 import { clusterFor } from '../../cluster/support.js';
 
-t.setTimeout(280_000);
-
 t.test('the first write of an anonymous TLS client may be large while no token is required', async (t) => {
   const flags = ['--tls-require-certificate', 'false'];
   const cluster = await clusterFor(t, { stores: 1, tls: true, storeFlags: flags, placementFlags: flags });

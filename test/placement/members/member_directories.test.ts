@@ -8,9 +8,6 @@ import { MemberDirectories, handleIntroduction, introduce } from '../../../place
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';
 import { MemberDirectoryError } from '../../../placement/group/member_directory.js';
 
-// This timeout only guards against hangs. It is generous because the machine may be busy.
-t.setTimeout(280_000);
-
 /** The members of a group and their disks. Only members that are up respond. */
 class Group {
   readonly up = new Set<number>();

@@ -13,9 +13,6 @@ import type { RunningMember } from '../support/running_members.js';
 import { call, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-// This timeout only guards against hangs. It is generous because the machine may be busy.
-t.setTimeout(280_000);
-
 /** Three members in this process, on real ports, logs and engines. */
 const directory = testDirectory(t);
 let directories = 0;

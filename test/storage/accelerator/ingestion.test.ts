@@ -11,8 +11,6 @@ import { openRocksdbFixture } from '../rocksdb_fixture.js';
 import { chunksOf, countSortedRows, ingestedRows, loadSorted, sortedRows, sortedTarget } from '../sorted_rows.js';
 import { skip } from './availability.js';
 
-t.setTimeout(180_000);
-
 async function open(t: Test) {
   const fixture = await openRocksdbFixture(true);
   t.teardown(() => fixture.dispose(false));

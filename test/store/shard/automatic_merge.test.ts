@@ -6,8 +6,6 @@ import { set } from '../support/machine_driver.js';
 import { PlannerDriver } from '../support/planner_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
-t.setTimeout(120_000);
-
 const applied = { applied: true, current: null };
 const bounds = ['', 'b', 'c', 'd', 'e'].map((key) => Buffer.from(key));
 /** The stores of each shard. Neighbours differ by zero, one or two stores. */

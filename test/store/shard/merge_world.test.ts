@@ -9,8 +9,6 @@ import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
-t.setTimeout(120_000);
-
 const applied = { applied: true, current: null };
 
 /** Two shards whose boundary is 'm', with one row each. Shard 2 has its leader on store `rightLeader`. */

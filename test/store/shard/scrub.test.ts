@@ -9,9 +9,6 @@ import { PlannerDriver } from '../support/planner_driver.js';
 import type { OpResult } from '../support/store_world.js';
 import { StoreWorld } from '../support/store_world.js';
 
-// This timeout only guards against hangs.
-t.setTimeout(180_000);
-
 const shardId = 1;
 
 async function oneShard(stores: readonly number[] = [1, 2, 3]): Promise<StoreWorld> {

@@ -13,8 +13,6 @@ import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 import { StoreWorld } from '../support/store_world.js';
 import { CrashableCluster } from '../../tools/salvage/support/crashed_cluster.js';
 
-t.setTimeout(120_000);
-
 const recent = (sessionId: number, sequence: number) => ({ ...retry(sessionId, sequence), isRecent: true });
 
 /** A table in which session 5 has expired and session 3 has not. */

@@ -13,8 +13,6 @@ import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-t.setTimeout(400_000);
-
 interface Ready {
   readonly storeId: number;
   readonly stores?: readonly { readonly storeId: number; readonly pid: number }[];

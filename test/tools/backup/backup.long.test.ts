@@ -11,9 +11,6 @@ import { runHosted } from '../cli/support/run_hosted.js';
 import type { Ended } from '../cli/support/run_skerry.js';
 import { assertMatch } from '../../support/assertions.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(590_000);
-
 const cluster = await clusterFor(t, { stores: 4 });
 const admin = await AdminClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
 const splitKeys = Array.from({ length: 7 }, (_, i) => `key-${i + 1}`);

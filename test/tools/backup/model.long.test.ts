@@ -26,7 +26,6 @@ import { testDirectory } from '../../support/test_directory.js';
  * each archived revision. SEED selects another sequence, and STEPS its length.
  */
 
-t.setTimeout(590_000);
 isolateAws(t);
 
 const foreignFiles = [

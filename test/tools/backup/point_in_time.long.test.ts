@@ -36,8 +36,6 @@ import { testDirectory } from '../../support/test_directory.js';
  * Backups, points in time and snapshots must all show the constant total. SKERRY_CUTS scales the test.
  */
 
-t.setTimeout(590_000);
-
 const cuts = readKnob('SKERRY_CUTS', 20, 1);
 const accounts = 60;
 const openingBalance = 100;

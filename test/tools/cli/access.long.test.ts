@@ -8,9 +8,6 @@ import { clusterFor } from '../../cluster/support.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 t.test('the CLI alone can enable authentication and grant permissions', async (t) => {
   const log = join(testDirectory(t), 'audit.jsonl');
   const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags: ['--audit-log', log] });

@@ -8,8 +8,6 @@ import { assertMatch } from '../../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-t.setTimeout(120_000);
-
 t.test('an administrator changes settings, reads the events and collects a bundle', async (t) => {
   const cluster = await clusterFor(t, { stores: 3 });
   const skerry = async (...args: string[]) => {

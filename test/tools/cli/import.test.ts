@@ -12,8 +12,6 @@ import type { ImportedEntry } from '../../../src/tools/cli/import/record_mapping
 import { codecName, formatStoredValue } from '../../../src/tools/cli/value_codecs.js';
 import { assertRejects } from '../../support/assertions.js';
 
-t.setTimeout(280_000);
-
 async function collect(
   chunks: Iterable<Buffer>,
   flags: ImportFlags = {},

@@ -4,9 +4,6 @@ import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluste
 import { assertMatch } from '../../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 t.test('keyspace drop prints the keyspace as dropped', async (t) => {
   const cluster = await startLocalCluster({ stores: 1 });
   t.teardown(() => cluster.stop());

@@ -8,9 +8,6 @@ import { assertMatch } from '../../support/assertions.js';
 import { runHosted } from './support/run_hosted.js';
 import { type Ended, noTerminal, onTerminal, runSkerry, skerryInShell } from './support/run_skerry.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(590_000);
-
 t.test('skerry kv', async (t) => {
   const cluster = await MockServers.start();
   t.teardown(() => cluster.stop());

@@ -4,8 +4,6 @@ import { connect } from '../../../src/client/index.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { runSkerry } from './support/run_skerry.js';
 
-t.setTimeout(280_000);
-
 t.test('the command line and an application see the same data', async (t) => {
   const cluster = await startLocalCluster({ stores: 1 });
   await cluster.createKeyspace('default');

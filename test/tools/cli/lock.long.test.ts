@@ -18,9 +18,6 @@ import {
 } from './support/run_skerry.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(590_000);
-
 const cluster = await clusterFor(t, { stores: 1 });
 await cluster.createKeyspace('default');
 const env = { SKERRY_PLACEMENT: cluster.placement };

@@ -4,8 +4,6 @@ import { startMember } from '../../placement/support/running_members.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
 const directory = testDirectory(t);
 
 t.test('skerry meta reads and writes the table of a running placement member', async (t) => {

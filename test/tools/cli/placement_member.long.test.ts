@@ -13,8 +13,6 @@ import { type Ended, runSkerry } from './support/run_skerry.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
 const directory = testDirectory(t);
 
 t.test('skerry placement member remove names the stores that would be cut off, and obeys --force', async (t) => {

@@ -11,9 +11,6 @@ import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluste
 import { hidingPackages } from '../../storage/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(590_000);
-
 const onFreePort = ['playground', '--port', '0'];
 
 /** Extracts the server pids from the playground's startup messages. */

@@ -11,9 +11,6 @@ import { testDirectory } from '../../support/test_directory.js';
 
 /** Runs the examples of the README and the user documentation on a new cluster. Only its port differs. */
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(590_000);
-
 /** Declarations that the shorter snippets of docs/client.md assume. */
 const around = `
 import type { Kv } from 'skerry';

@@ -14,9 +14,6 @@ import { StoreDirectory } from '../../../store/store_directory.js';
 import { assertMatch } from '../../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 const root = mkdtempSync(join(tmpdir(), 'skerry-inspect-'));
 t.teardown(() => rmSync(root, { recursive: true }));
 

@@ -4,9 +4,6 @@ import { assertMatch } from '../../support/assertions.js';
 import { runHosted } from './support/run_hosted.js';
 import { runSkerry } from './support/run_skerry.js';
 
-// Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
-
 const here = '127.0.0.1:1';
 
 t.test('invalid arguments exit with the usage code, explain the problem, and print no data', async (t) => {

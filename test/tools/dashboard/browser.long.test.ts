@@ -11,8 +11,6 @@ import { clusterFor } from '../../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-// The timeout only guards against hangs. It is generous because the machine may be busy.
-t.setTimeout(590_000);
 const patience = { timeout: 60_000 };
 
 const path = findBrowser();

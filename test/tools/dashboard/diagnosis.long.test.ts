@@ -11,8 +11,7 @@ import { assertMatch } from '../../support/assertions.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
 
-// The timeouts only guard against hangs. test/placement/activity.test.ts checks the delay in simulated time.
-t.setTimeout(590_000);
+// test/placement/activity.test.ts checks the delay in simulated time.
 
 const browserPath = findBrowser();
 const skipBrowser = browserPath === null && 'NOT TESTED: there is no Chromium on the PATH, nor in SKERRY_BROWSER';

@@ -8,8 +8,6 @@ import { assertMatch } from '../../support/assertions.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import { ended, startSkerry } from '../cli/support/run_skerry.js';
 
-t.setTimeout(300_000);
-
 type Environment = Readonly<Record<string, string>>;
 
 async function run(env: Environment, line: string): Promise<{ code: number | null; stdout: string; stderr: string }> {

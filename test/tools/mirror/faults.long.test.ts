@@ -8,8 +8,6 @@ import { assertRejects } from '../../support/assertions.js';
 import { clusterFor } from '../backup/support/backup_rig.js';
 import { logged, Pair, sets, startSites, withReason } from './support/mirror_rig.js';
 
-t.setTimeout(300_000);
-
 async function listShardIds(admin: AdminClient, keyspace: string): Promise<number[]> {
   const ids: number[] = [];
   for await (const { route } of admin.listShards(keyspace)) ids.push(must(route?.shard, 'a shard').shardId);

@@ -10,7 +10,6 @@ import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { fullBackup, memoryTarget } from '../backup/support/backup_rig.js';
 import { logged, Pair, sets, startSites, type Tamper, withReason } from './support/mirror_rig.js';
 
-t.setTimeout(120_000);
 const sites = await startSites(t);
 const [source, standby] = sites;
 const readOnly = { code: 'FAILED_PRECONDITION', ...withReason('KEYSPACE_READ_ONLY') };

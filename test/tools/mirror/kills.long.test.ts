@@ -10,8 +10,6 @@ import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
 
-t.setTimeout(300_000);
-
 const accounts = 60;
 const balance = 100;
 const writers = 4;

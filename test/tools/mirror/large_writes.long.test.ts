@@ -6,7 +6,6 @@ import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
 import { batchKeysMax, rangeKeysMax } from '../../../src/tools/mirror/limits.js';
 import { Pair, sets, startSites, type Tamper } from './support/mirror_rig.js';
 
-t.setTimeout(300_000);
 const sites = await startSites(t);
 const [source, standby] = sites;
 

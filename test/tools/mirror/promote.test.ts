@@ -12,7 +12,6 @@ import { eventually, reasonOf } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { logged, Pair, startSites, type Tamper, withReason } from './support/mirror_rig.js';
 
-t.setTimeout(120_000);
 const sites = await startSites(t);
 const [source, standby] = sites;
 const readOnly = withReason('KEYSPACE_READ_ONLY');

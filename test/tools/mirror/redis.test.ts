@@ -8,8 +8,6 @@ import { serveRedis } from '../../frontends/redis/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { Pair, type Site, startSites } from './support/mirror_rig.js';
 
-t.setTimeout(120_000);
-
 async function connectRedis(t: Test, { cluster }: Site, storeId: number): Promise<Redis> {
   const server = await serveRedis(cluster, storeId);
   const redis = new Redis({ port: server.port, host: '127.0.0.1', maxRetriesPerRequest: 0 });

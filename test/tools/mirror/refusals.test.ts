@@ -5,7 +5,6 @@ import { resetStandby } from '../../../src/tools/mirror/standby.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { logged, Pair, retainMs, startSites, type Tamper, withReason } from './support/mirror_rig.js';
 
-t.setTimeout(120_000);
 const sites = await startSites(t);
 const [source, standby] = sites;
 const confirmed = (): void => undefined;

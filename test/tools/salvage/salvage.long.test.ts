@@ -10,8 +10,6 @@ import { describeFiles, type Entries, readBackup, salvageAndRead } from './suppo
 import { CrashableCluster, withEngine } from './support/crashed_cluster.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-t.setTimeout(300_000);
-
 const parent = testDirectory(t);
 const orders: Entries = {};
 for (let i = 0; i < 600; i++) orders[`order-${String(i).padStart(3, '0')}`] = `value-${i}-`.padEnd(400, String(i));

@@ -10,8 +10,6 @@ import { VirtualClock, VirtualRuntime } from '../../../../src/testing/simulated/
  * transactions fit all limits. Virtual time shows that they do not starve the neighbour, on any machine.
  */
 
-t.setTimeout(500_000);
-
 const keyspace = { splitKeys: ['g', 'm', 't'] };
 const timeoutMs = 120_000;
 /** The default timeout of a client. */
