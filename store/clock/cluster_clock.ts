@@ -10,8 +10,10 @@
  * The shard's time (store/shard/shard_clock.ts) never goes back, so an expired entry stays expired under
  * every leader. If a wrong time reaches a shard anyway, time_repair.ts sets it back.
  *
- * Limitation: a starting store has only its own wall clock as a reference. If a majority restarts with wrong
- * clocks, the cluster time steps to that time.
+ * A starting store whose wall clock is outvoted sets its trusted clock to the cluster time. Otherwise a rolling
+ * restart would turn a jump that every store ignored into the time of the majority.
+ *
+ * Limitation: if a majority restarts together with wrong clocks, the cluster time steps to that time.
  */
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
@@ -19,6 +21,7 @@ import type { ClockSample } from '../../src/net/gen/skerry/v1/raft.js';
 import type { ClockExchange } from '../../src/consensus/host/host.js';
 import {
   clockAgreementMs,
+  clockProblemMs,
   clockQuorumWaitMs,
   echoAgeMsMax,
   sampleRoundTripMsMax,
@@ -58,6 +61,8 @@ export class ClusterClock implements ClockExchange {
   #offsetMs: number | null = null;
   /** True if the offset was derived from a majority of three or more stores. */
   #isConfirmed = false;
+  /** True until the wall clock from which this store started has been compared with the cluster time. */
+  #isStarting = true;
   #highestPeerRevision = 0;
   #markVerified: () => void = () => undefined;
   /** Resolves when the clock is verified for the first time. */
@@ -168,6 +173,7 @@ export class ClusterClock implements ClockExchange {
    */
   acceptWallClock(): void {
     this.trusted.accept();
+    this.#isStarting = false;
     this.#peers.clear();
     this.#offsetMs = null;
     this.#isConfirmed = false;
@@ -177,7 +183,19 @@ export class ClusterClock implements ClockExchange {
   /** Recomputes the cluster time from the samples. */
   update(): void {
     this.#computeOffset();
+    if (this.#isStarting) this.#adoptClusterTime();
     if (this.isVerified) this.#markVerified();
+  }
+
+  /** Treats a wrong wall clock at the start like a jump of a running store's clock. */
+  #adoptClusterTime(): void {
+    const offsetMs = this.#offsetMs;
+    if (offsetMs === null || !this.#isConfirmed) return;
+    // The first peer to respond may have an outdated time, for example because its machine was paused.
+    const stores = 1 + (this.#otherStoreIds()?.length ?? Infinity);
+    if (2 * this.#peers.size <= stores && !this.#hasWaited) return;
+    this.#isStarting = false;
+    if (Math.abs(offsetMs - this.trusted.offsetMs) > clockProblemMs) this.trusted.stepTo(offsetMs);
   }
 
   #computeOffset(): void {

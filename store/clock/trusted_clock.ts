@@ -4,7 +4,7 @@ import { clockCheckMs, clockJumpMsMin, slewDistanceMsMax, slewRate } from './lim
 /**
  * This store's wall clock with its jumps filtered out. It is set from the wall clock at startup and then
  * advances with the monotonic clock. It follows a small change of the wall clock gradually, and a large one
- * only through accept().
+ * only through accept(). A starting store may replace it by the cluster time (cluster_clock.ts).
  *
  * The monotonic clock stops while the machine is suspended, which looks like a forward jump. The system's
  * uptime keeps counting, so its lead over the monotonic clock is the duration of the suspensions. The
@@ -64,7 +64,11 @@ export class TrustedClock {
   /** Steps this clock to the wall clock. */
   accept(): void {
     this.#examineJump();
-    this.offsetMs += this.deviationMs;
+    this.stepTo(this.offsetMs + this.deviationMs);
+  }
+
+  stepTo(offsetMs: number): void {
+    this.offsetMs = offsetMs;
     this.generation++;
   }
 

@@ -122,6 +122,37 @@ for (const count of [1, 3]) {
   });
 }
 
+for (const jumpMs of [-hourMs, 30_000, 24 * hourMs]) {
+  t.test(`a rolling restart does not accept a jump of ${jumpMs} ms, but an administrator can`, async (t) => {
+    for (const count of [3, 4, 5]) {
+      const clocks = new Clocks(Array.from({ length: count }, () => 0));
+      await clocks.run(300);
+      for (const { runtime } of clocks.running) runtime.stepWall(jumpMs);
+      for (const id of clocks.stores.keys()) {
+        clocks.start(id, jumpMs);
+        await clocks.run(300);
+      }
+      // A small jump is being followed gradually.
+      for (const error of clocks.errors()) t.ok(error !== null && Math.abs(error) <= 1, `${error} tenths`);
+      for (const { clock } of clocks.running) clock.acceptWallClock();
+      await clocks.run(300);
+      t.strictSame(new Set(clocks.errors()), new Set([jumpMs / 100]));
+    }
+  });
+}
+
+t.test('a starting store keeps its correct clock if the first peer to respond has an outdated time', async (t) => {
+  const clocks = new Clocks([0, 0, 0]);
+  await clocks.run(300);
+  clocks.start(0, 0);
+  const [{ clock }, paused] = [clocks.at(0), clocks.at(1).clock];
+  paused.receive(0, clock.sample(1));
+  const sample = paused.sample(0);
+  clock.receive(1, { ...sample, timeMs: sample.timeMs - hourMs, clusterTimeMs: sample.clusterTimeMs - hourMs });
+  await clocks.run(300);
+  t.equal(clock.trusted.deviationMs, 0);
+});
+
 t.test('a small jump is followed gradually', async (t) => {
   const clocks = new Clocks([0]);
   clocks.at(0).runtime.stepWall(3_000);
