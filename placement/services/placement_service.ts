@@ -101,7 +101,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       const session = request.session || isUnflaggedSessionRequest(request);
       if (count < 1 || count > (session ? 1 : idsPerCallMax)) rejectArgument('count', 'COUNT_OUT_OF_RANGE');
       const firstId = await member.proposer.propose({ kind: 'allocateIds', count });
-      return { firstId: session ? sessionIdFor(firstId, caller.userNumber) : firstId, count };
+      return { firstId: session ? sessionIdFor(firstId, caller.userNumber, caller.author.user) : firstId, count };
     }),
     getKeyspace: getKeyspaceHandler(member),
     lookupRoute: local(member, methods.lookupRoute, async ({ keyspaceId, encodedKey }, ctx) => {

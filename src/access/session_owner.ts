@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.js';
 
 /**
@@ -10,21 +11,47 @@ import { assert } from '../base/assert.js';
  * make the ids larger and therefore more expensive.
  */
 const ownerTags = 1_024;
-/** The tag of sessions without an owner. Any caller may use these sessions. */
+/** The tag of sessions whose caller was not a known user. */
 const unownedTag = 0;
 /** The tag of server sessions, which carry the writes of Redis and Deno KV clients. No user has this tag. */
 const serverTag = ownerTags - 1;
 /** The user number that represents a server. */
 export const serverNumber = -1;
 
-export function sessionIdFor(id: number, userNumber: number): number {
+/**
+ * A client can connect with a certificate before its user is created, and keeps its session when access control
+ * is enabled. That user has no number yet, so the session is reserved for a hash of the certificate's name:
+ *
+ *     reservedFrom + (id * nameHashes + hash of the name) * ownerTags + unownedTag
+ *
+ * Stores of earlier releases see an ordinary session without an owner.
+ */
+const reservedFrom = 2 ** 52;
+const nameHashes = 1_024;
+/** Only more than a dozen placement recoveries use up these ids. Sessions are then no longer reserved. */
+const reservableIds = reservedFrom / (nameHashes * ownerTags);
+
+/** `userName` is the name in the caller's credentials, or empty if it has none. */
+export function sessionIdFor(id: number, userNumber: number, userName = ''): number {
+  if (userNumber === 0 && userName !== '' && id < reservableIds) {
+    return reservedFrom + (id * nameHashes + hashName(userName)) * ownerTags + unownedTag;
+  }
   const sessionId = id * ownerTags + tagForUser(userNumber);
-  assert(Number.isSafeInteger(sessionId), 'ids of sessions stay below 2^53');
+  assert(sessionId < reservedFrom, 'the ids of ordinary sessions stay below the reserved ones');
   return sessionId;
 }
 
-export function mayUseSession(sessionId: number, userNumber: number): boolean {
-  return ownerTag(sessionId) === unownedTag || isSessionOwner(sessionId, userNumber);
+/** Any user may use a session that has no owner and is not reserved. */
+export function mayUseSession(
+  sessionId: number,
+  { user, userNumber }: { readonly user: string; readonly userNumber: number },
+): boolean {
+  if (ownerTag(sessionId) !== unownedTag) return isSessionOwner(sessionId, userNumber);
+  return sessionId < reservedFrom || (sessionId / ownerTags) % nameHashes === hashName(user);
+}
+
+function hashName(name: string): number {
+  return crc32(name) % nameHashes;
 }
 
 /**

@@ -53,7 +53,7 @@ export function authorizeWrite(
 ): TypedError | null {
   const keyspacePermissions = permissions.forKeyspace(shard.keyspaceId);
   const { mutations, step, command } = write;
-  if (!mayUseSession(command.sessionId, permissions.userNumber)) {
+  if (!mayUseSession(command.sessionId, permissions)) {
     return permissionDenied(permissions.user, requirements.ownSession, 0);
   }
   const { checks = [], report = false } = command;
@@ -98,7 +98,7 @@ function mayRunStep(permissions: Permissions, shard: Shard, { content }: KeyedSt
       prefix: asBuffer(prefix),
     }) === null;
   const userKey = (encoded: Uint8Array): Buffer => decodeKey(shard.partitioning, asBuffer(encoded));
-  const mayUse = (id: TransactionId | undefined): boolean => mayUseSession(id?.sessionId ?? 0, userNumber);
+  const mayUse = (id: TransactionId | undefined): boolean => mayUseSession(id?.sessionId ?? 0, permissions);
   const hasStarted = (id: TransactionId | undefined): boolean => isSessionOwner(id?.sessionId ?? 0, userNumber);
   const mayWrite = (key: Uint8Array): boolean => write.has(Buffer.from(key));
   switch (content.$case) {

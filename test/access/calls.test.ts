@@ -377,6 +377,32 @@ t.test('no user can write in a server session, which carries Redis and Deno KV w
   admin.close();
 });
 
+t.test('a session from before the creation of its user is reserved for that user', async (t) => {
+  const guarded = await GuardedWorld.start();
+  const { world, admin } = guarded;
+  const { name } = must(world.cluster.placements[0], 'a placement machine');
+  const headers = { [certificateKey]: 'URI:skerry://user/web' };
+  const channel = world.cluster.net.rpc.dial('web', new VirtualRuntime(world.clock, 5), headers)(name);
+  await world.resolve(admin.changeAccess({ $case: 'require', value: false }));
+  const request = { clusterId: admin.clusterId, count: 1, session: true };
+  const { error, firstId } = await world.resolve(
+    channel.unary(PlacementService.allocateIds, request, { timeoutMs: 5_000 }),
+  );
+  t.equal(error, undefined);
+  await world.resolve(admin.changeAccess({ $case: 'require', value: true }));
+  for (const user of ['web', 'report']) await guarded.user(user, [Permission.WRITE]);
+  const shardId = must(world.shardIds()[0], 'the first shard');
+  const store = must(world.leaderOf(shardId).store, 'a running store');
+  const mutations = [{ kind: 'delete', key: Buffer.from('a') }] as const;
+  const write = { sessionId: firstId, sequence: 1, ackedBelow: 0, retry: false, partOf: [], mutations };
+  const op = { shardId, kind: OpKind.write, body: encodeWriteCommand(write) };
+  const letterOfUser = (user: string): Promise<string> =>
+    world.resolve(letterAt(store, op, { identity: { kind: 'user', name: user }, tokenHash: null }));
+  t.equal(await letterOfUser('report'), 'D');
+  t.equal(await letterOfUser('web'), '+');
+  admin.close();
+});
+
 /** Returns the result letter for an operation at a store. */
 function letterAt({ kv }: Store, op: Pick<WireOp, 'shardId' | 'kind' | 'body'>, by: Credentials): Promise<string> {
   return new Promise((resolve) => {
