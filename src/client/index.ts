@@ -43,8 +43,9 @@
  *   not at all. Such writes are sent one at a time (router/key_queues.ts), except that queued writes to
  *   the same keys are sent together (router/write_run.ts). Each acknowledged write was applied and has its
  *   own revision.
- * - There is no other ordering. A read, a deleteRange or a write to another key may overtake a write that was
- *   not awaited, and the operations of different clients are not ordered.
+ * - A deleteRange is ordered like a write to every key of its range (router/range_write.ts).
+ * - There is no other ordering. A read or a write to another key may overtake a write that was not awaited,
+ *   and the operations of different clients are not ordered.
  * - At most inFlightOps operations and inFlightBytes bytes are in flight, and fewer at startup or while
  *   stores are slow. Further operations are queued. They are rejected if the queue exceeds waitingBytes or if
  *   they are unlikely to meet their deadline (load/load_control.ts).

@@ -12,25 +12,62 @@ import {
 } from './router/batch.js';
 import { SkerryError } from '../errors.js';
 import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from '../limits.js';
+import type { KeyFilter } from './router/key_queues.js';
 import { DeleteRangeOperation, type WriteConditions } from './router/operation.js';
 import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
 import { RangeWrite } from './router/range_write.js';
 
 /** Deletes a range after the client's earlier writes to its keys, and before the later ones. */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
-  const { core, consistency, deadlineMs } = context;
-  const { partitioning } = core.keyspace;
+  const { partitioning } = context.core.keyspace;
   const range = encodedRange(partitioning, bounds);
   if (range === null) return;
-  const { startKey, endKey } = range;
-  const needsScan = partitioning === partitioningHash && !hasHashTag(bounds.prefix);
-  const contains = (key: Buffer): boolean =>
-    needsScan ? hasPrefix(decodeKey(partitioning, key), bounds.prefix) : inRange(key, startKey, endKey);
-  const direct: BatchContext = { ...context, lane: 'direct' };
-  await new Promise<void>((resolve, reject) => {
+  if (!needsScan(context, bounds)) return deleteSpanInOrder(context, range);
+  const contains = (key: Buffer): boolean => hasPrefix(decodeKey(partitioning, key), bounds.prefix);
+  return runInOrder(context, range, contains, (direct) => deleteFound(direct, bounds));
+}
+
+/**
+ * Like deleteRange(), but each shard's part takes its place among the client's writes only when it begins. A
+ * shard that is unavailable therefore delays only the writes to its own keys.
+ */
+export async function deleteRangeByShard(context: BatchContext, bounds: KeyBounds): Promise<void> {
+  const { core } = context;
+  const range = encodedRange(core.keyspace.partitioning, bounds);
+  if (range === null) return;
+  if (needsScan(context, bounds)) return deleteFound(context, bounds);
+  const starts = [range.startKey, ...core.shardStarts(range)];
+  for (const [parts, startKey] of starts.entries()) {
+    await deleteSpanInOrder(context, { startKey, endKey: starts[parts + 1] ?? range.endKey }).catch(
+      (error: unknown) => {
+        throw failureAfter(parts, error);
+      },
+    );
+  }
+}
+
+/** A prefix without a hash tag is not a range in a hash keyspace. */
+function needsScan({ core }: BatchContext, { prefix }: KeyBounds): boolean {
+  return core.keyspace.partitioning === partitioningHash && !hasHashTag(prefix);
+}
+
+function deleteSpanInOrder(context: BatchContext, span: KeySpan): Promise<void> {
+  const contains = (key: Buffer): boolean => inRange(key, span.startKey, span.endKey);
+  return runInOrder(context, span, contains, (direct) => deleteSpan(direct, span));
+}
+
+/** Runs a deletion after the earlier writes to the keys that it contains, and before the later ones. */
+function runInOrder(
+  context: BatchContext,
+  { startKey, endKey }: KeySpan,
+  contains: KeyFilter,
+  run: (direct: BatchContext) => Promise<void>,
+): Promise<void> {
+  const { core, consistency, deadlineMs } = context;
+  return new Promise<void>((resolve, reject) => {
     const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
-    const write = new RangeWrite(init, contains, () => {
-      const deletion = needsScan ? deleteFound(direct, bounds) : deleteSpan(direct, range);
+    const write = new RangeWrite(init, contains, (owner) => {
+      const deletion = run({ ...context, lane: 'direct', owner });
       // From here on only the deletion settles the call, because it knows whether a part was applied.
       resolve(deletion);
       return deletion;
@@ -69,11 +106,11 @@ function start(
   whole: boolean,
   conditions: WriteConditions | undefined,
 ): BatchPart<Buffer> {
-  const { deadlineMs, consistency } = context;
+  const { deadlineMs, consistency, owner } = context;
   return makeSplittable<Buffer, DeleteRangeOperation>(
     context,
     (resolve, reject) => {
-      const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
+      const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject, owner };
       return new DeleteRangeOperation(init, endKey, whole, resolve, conditions);
     },
     ({ key, end }, _groups, [first]) => {
@@ -85,7 +122,7 @@ function start(
   );
 }
 
-/** Scans for the keys and deletes them. A prefix without a hash tag is not a range in a hash keyspace. */
+/** Scans for the keys and deletes them. */
 async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { core, deadlineMs, signal, consistency, lane } = context;
   const pages = scanPages(core, {

@@ -208,6 +208,14 @@ export class KeyspaceClient {
     return this.#calls.invoke(writes.deleteRangeCall, range, options);
   }
 
+  /**
+   * Like deleteRange(), for a client that many callers share. A write waits only while its own shard is being
+   * deleted, so the deletion can overtake writes that were not awaited, and be overtaken by them.
+   */
+  deleteRangeByShard(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
+    return this.#calls.invoke(writes.deleteRangeByShardCall, range, options);
+  }
+
   transaction<T>(
     body: (transaction: RawTransaction) => T | Promise<T>,
     options: TransactionCallOptions = noOptions,

@@ -10,7 +10,7 @@ import type {
   ValueLike,
 } from './arguments.js';
 import * as check from './arguments.js';
-import { deleteRange } from './delete_range.js';
+import { deleteRange, deleteRangeByShard } from './delete_range.js';
 import { invalidArgument } from '../errors.js';
 import { atomicBatchKeysMax, batchKeysMax } from '../limits.js';
 import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from './mutations.js';
@@ -141,5 +141,12 @@ export const deleteRangeCall: Call<UserKeyRange, OperationOptions, KeyBounds, Pr
   parse: check.parseDeletionBounds,
   run: async ({ core }, bounds, options) => {
     await deleteRange(toBatchContext(core, options), bounds);
+  },
+};
+
+export const deleteRangeByShardCall: typeof deleteRangeCall = {
+  ...deleteRangeCall,
+  run: async ({ core }, bounds, options) => {
+    await deleteRangeByShard(toBatchContext(core, options), bounds);
   },
 };

@@ -8,12 +8,13 @@ interface Item {
   readonly bytes: number;
   admitted: boolean;
   parked: boolean;
+  deferred: boolean;
   done: boolean;
 }
 
 const windowOf = (ops: number): DelayWindow =>
   new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: ops, opsFirst: ops, opsMax: ops, growthOps: 1 });
-const item = (bytes: number): Item => ({ bytes, admitted: false, parked: false, done: false });
+const item = (bytes: number): Item => ({ bytes, admitted: false, parked: false, deferred: false, done: false });
 /** The queue capacity in bytes for this many one-byte items. */
 const capacityFor = (items: number): number => items * (waitingOpBytes + 1);
 
@@ -110,4 +111,21 @@ t.test('counts and limits hold for any sequence of operations', async () => {
       return true;
     }),
   );
+});
+
+t.test('a deferred item frees its slot, and returns ahead of the queue although parked items fill it', async (t) => {
+  const admission = new ClientAdmission<Item>(windowOf(1), 1_000, capacityFor(2));
+  const [deferred, parked, queued] = [item(1), item(1), item(1)];
+  admission.enter(deferred);
+  t.ok(admission.defer(deferred));
+  t.equal(admission.enter(parked), 'admitted');
+  t.equal(admission.enter(queued), 'waiting');
+  t.notOk(admission.defer(parked), 'the deferred item counts towards the limit of the queue');
+  admission.resume(deferred);
+  t.equal(admission.nextResumed(), null, 'the window is full');
+  admission.park(parked);
+  t.equal(admission.nextResumed(), deferred);
+  for (const one of [deferred, parked]) admission.leave(one);
+  t.equal(admission.next(), queued);
+  t.equal(admission.deferred, 0);
 });

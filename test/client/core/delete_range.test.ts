@@ -1,6 +1,8 @@
 import t from 'tap';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
 import { assertMatch } from '../../support/assertions.js';
+import type { MockServers } from '../support/mock_servers.js';
 import { errorOf, setUp } from '../support/set_up.js';
 
 const range = { partitioning: Partitioning.RANGE } as const;
@@ -102,4 +104,81 @@ t.test('a deletion that fails lets later writes start, and never delays those ou
   controller.abort();
   await Promise.all([deleted, inside]);
   assertMatch(t, client.stats(), { inFlight: 0, waiting: 0 });
+});
+
+/** Leaves the next write to a shard without a response, and resolves when it has arrived. */
+function ignoreNextWrite(cluster: MockServers, key: string): Promise<void> {
+  const { shardId } = cluster.shardOf(key).shard;
+  return new Promise((resolve) => {
+    cluster.fault = (op) => {
+      if (op.shardId !== shardId || op.op?.$case !== 'write') return null;
+      cluster.fault = () => null;
+      resolve();
+      return 'ignore';
+    };
+  });
+}
+
+for (const [kind, shape] of [
+  ['an ordered', range],
+  ['a hash', { shards: 1 }],
+] as const) {
+  t.test(`in ${kind} keyspace, later writes wait until a failed deletion can no longer be applied`, async (t) => {
+    const { cluster, client } = await setUp(t, shape);
+    await client.set('p/1', 'old');
+    // The older write keeps the watermark of the shard below the deletion.
+    const [older, deletion] = [new AbortController(), new AbortController()];
+    let arrived = ignoreNextWrite(cluster, 'a');
+    const olderFailed = errorOf(client.set('a', '1', { signal: older.signal }));
+    await arrived;
+    arrived = ignoreNextWrite(cluster, 'p/1');
+    const failed = errorOf(client.deleteRange({ prefix: 'p/', fullScan: true }, { signal: deletion.signal }));
+    await arrived;
+    deletion.abort();
+    assertMatch(t, await failed, { details: { maybeApplied: true } });
+    const later = client.set('p/1', 'new');
+    for (const key of ['y', 'z']) await client.set(key, '1');
+    t.equal(String(await client.get('p/1')), 'old');
+    older.abort();
+    await Promise.all([olderFailed, later]);
+    t.equal(String(await client.get('p/1')), 'new');
+    assertMatch(t, client.stats(), { inFlight: 0, waiting: 0 });
+  });
+}
+
+t.test('writes that wait for a deletion take no slots, and are limited like other queued operations', async (t) => {
+  const limits = { inFlightOps: 4, inFlightBytes: 1_024, waitingBytes: 21 * 1_024 };
+  const { cluster, client } = await setUp(t, { ...range, splitKeys: ['p/5'] }, limits);
+  const controller = new AbortController();
+  const arrived = ignoreNextWrite(cluster, 'p/1');
+  const failed = errorOf(client.deleteRange({ prefix: 'p/' }, { signal: controller.signal }));
+  await arrived;
+  const writes = Array.from({ length: 20 }, (_, at) => client.set(`p/x${at % 10}`, String(at)));
+  assertMatch(t, await errorOf(client.set('p/y', '1')), { code: 'CLIENT_OVERLOADED' });
+  await client.set('z', '1');
+  t.strictSame([...cluster.values.keys()], ['z']);
+  assertMatch(t, client.stats(), { waiting: 20 });
+  controller.abort();
+  await Promise.all([failed, ...writes]);
+  t.equal(String(cluster.values.get('p/x3')), '13');
+  assertMatch(t, client.stats(), { inFlight: 0, waiting: 0 });
+});
+
+t.test('a deletion by shard delays only the writes to the shard that it has reached', async (t) => {
+  const { cluster } = await setUp(t, { ...range, splitKeys: ['p/3', 'p/6'] });
+  const client = await KeyspaceClient.connect({ placement: cluster.placement });
+  t.teardown(() => client.close());
+  for (const key of ['p/0', 'p/4', 'p/7']) await client.set(key, 'old');
+  const controller = new AbortController();
+  const arrived = ignoreNextWrite(cluster, 'p/4');
+  const failed = errorOf(client.deleteRangeByShard({ prefix: 'p/' }, { signal: controller.signal }));
+  await arrived;
+  const delayed = client.set('p/5', 'new');
+  for (const key of ['p/1', 'p/8']) await client.set(key, 'new');
+  t.strictSame([...cluster.values.keys()].sort(), ['p/1', 'p/4', 'p/7', 'p/8']);
+  controller.abort();
+  assertMatch(t, await failed, { code: 'UNDETERMINED', details: { partsApplied: 1 } });
+  await delayed;
+  await client.deleteRangeByShard({ prefix: 'p/' });
+  t.equal(cluster.values.size, 0);
 });

@@ -3,7 +3,7 @@ import { waitingOpBytes } from '../../limits.js';
 import type { Operation } from '../router/operation.js';
 
 /** The fields that admission uses. `parked` marks an operation that is admitted but is not at any store. */
-type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'done'>;
+type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'deferred' | 'done'>;
 
 /**
  * Limits the operations that a client has in flight, by count (an adaptive window that follows latency) and
@@ -13,6 +13,9 @@ type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'done'>;
  * The window counts only operations that are waiting for a store's response. Operations that are waiting for
  * a leader or a route are counted separately, so that they do not block operations on healthy shards. The
  * maximum window size bounds them.
+ *
+ * An operation that must wait for something slow is deferred: it returns its slot and counts as queued, but
+ * does not hold up the queue. When it can run, it is admitted ahead of the queue.
  */
 export class ClientAdmission<T extends Admitted> {
   readonly #window: DelayWindow;
@@ -25,6 +28,9 @@ export class ClientAdmission<T extends Admitted> {
   #head = 0;
   #waiting = 0;
   #waitingBytes = 0;
+  #deferred = 0;
+  /** The deferred items that can run now. */
+  readonly #resumed: T[] = [];
 
   constructor(window: DelayWindow, bytesMax: number, waitingBytesMax: number, waitingOpsMax = Infinity) {
     this.#window = window;
@@ -45,9 +51,13 @@ export class ClientAdmission<T extends Admitted> {
     return this.#waiting;
   }
 
+  get deferred(): number {
+    return this.#deferred;
+  }
+
   /** True if the number of waiting operations has reached its limit. */
   get isQueueFull(): boolean {
-    return this.#waiting >= this.#waitingOpsMax;
+    return this.#waiting + this.#deferred >= this.#waitingOpsMax;
   }
 
   enter(item: T): 'admitted' | 'waiting' | 'refused' {
@@ -55,17 +65,51 @@ export class ClientAdmission<T extends Admitted> {
       this.add(item);
       return 'admitted';
     }
-    if (this.isQueueFull) return 'refused';
-    const bytes = item.bytes + waitingOpBytes;
-    if (this.#waiting > 0 && this.#waitingBytes + bytes > this.#waitingBytesMax) return 'refused';
+    if (!this.#reserveQueueBytes(item)) return 'refused';
     this.#queue.push(item);
     this.#waiting++;
-    this.#waitingBytes += bytes;
     return 'waiting';
   }
 
+  /** Takes the slot from an admitted item until resume(). Returns false if the queue is full. */
+  defer(item: T): boolean {
+    if (!this.#reserveQueueBytes(item)) return false;
+    this.leave(item);
+    item.deferred = true;
+    this.#deferred++;
+    return true;
+  }
+
+  /** Lets nextResumed() return a deferred item. */
+  resume(item: T): void {
+    this.#resumed.push(item);
+  }
+
+  /**
+   * Admits and returns a resumed item, or null if there is none or it does not fit. Parked items cannot keep it
+   * out, because they may be waiting for it.
+   */
+  nextResumed(): T | null {
+    while (this.#resumed.at(-1)?.done === true) this.#resumed.pop();
+    const item = this.#resumed.at(-1);
+    if (item === undefined || (this.#window.ops > 0 && !this.#fitsIntoWindow(item))) return null;
+    this.#resumed.pop();
+    this.#removeFromWaiting(item);
+    this.add(item);
+    return item;
+  }
+
+  #reserveQueueBytes(item: T): boolean {
+    const bytes = this.#waitingBytes + item.bytes + waitingOpBytes;
+    if (this.isQueueFull || (this.#waitingBytes > 0 && bytes > this.#waitingBytesMax)) return false;
+    this.#waitingBytes = bytes;
+    return true;
+  }
+
   #removeFromWaiting(item: T): void {
-    this.#waiting--;
+    if (item.deferred) this.#deferred--;
+    else this.#waiting--;
+    item.deferred = false;
     this.#waitingBytes -= item.bytes + waitingOpBytes;
   }
 
@@ -127,9 +171,11 @@ export class ClientAdmission<T extends Admitted> {
   }
 
   #hasCapacity(item: T): boolean {
-    if (this.inFlight === 0) return true;
-    return (
-      this.#window.hasCapacity && this.inFlight < this.#window.opsLimit && this.#bytes + item.bytes <= this.#bytesMax
-    );
+    if (this.#resumed.length > 0) return false;
+    return this.inFlight === 0 || (this.inFlight < this.#window.opsLimit && this.#fitsIntoWindow(item));
+  }
+
+  #fitsIntoWindow(item: T): boolean {
+    return this.#window.hasCapacity && this.#bytes + item.bytes <= this.#bytesMax;
   }
 }

@@ -15,6 +15,8 @@ interface RouterCallbacks {
   /** Starts an operation that has an in-flight slot and, if it is a write, heads the queues of its keys. */
   start(operation: Operation): void;
   fail(operation: Operation, error: SkerryError): void;
+  /** Fails an operation that had no effect and that the caller may retry immediately. */
+  reject(operation: Operation, error: SkerryError): void;
 }
 
 /**
@@ -59,7 +61,7 @@ export class AdmissionControl {
     const entry = this.admission.enter(operation);
     if (entry === 'refused') {
       this.#load.recordQueueFull(nowMs);
-      return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
+      return this.#queueFullError();
     }
     this.#wheel.add(operation, operation.deadlineMs);
     if (entry === 'admitted') this.#begin(operation);
@@ -120,7 +122,7 @@ export class AdmissionControl {
     this.#isAdmitting = true;
     const nowMs = this.#runtime.nowMs();
     for (;;) {
-      const write = this.#keyQueues.next()?.write ?? null;
+      const write = this.#nextUnblocked();
       const next = write ?? this.admission.next();
       if (next === null) break;
       if (next.done || this.wouldMissDeadline(next, nowMs)) continue;
@@ -131,14 +133,29 @@ export class AdmissionControl {
     if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
   }
 
+  /** Returns a write that has a slot and no longer waits for another write, or null. */
+  #nextUnblocked(): Operation | null {
+    for (let entry = this.#keyQueues.next(); entry !== null; entry = this.#keyQueues.next()) {
+      if (!entry.write.deferred) return entry.write;
+      this.admission.resume(entry.write);
+    }
+    return this.admission.nextResumed();
+  }
+
   /** Stops starting queued operations. */
   close(): void {
     this.#isAdmitting = true;
   }
 
   #begin(operation: Operation): void {
-    if (operation instanceof WriteOperation && this.#queueWrite(operation)) this.admission.park(operation);
-    else this.#router.start(operation);
+    if (!(operation instanceof WriteOperation && this.#queueWrite(operation))) this.#router.start(operation);
+    else if (!this.#keyQueues.waitsForRange(operation.queueEntry)) this.admission.park(operation);
+    // One unavailable shard holds up the writes to a whole range, which would soon occupy every slot.
+    else if (!this.admission.defer(operation)) this.#router.reject(operation, this.#queueFullError());
+  }
+
+  #queueFullError(): SkerryError {
+    return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
   }
 
   /** Returns true if the write must wait for an earlier one. */

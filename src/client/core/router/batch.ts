@@ -9,7 +9,7 @@ import {
 } from '../../../net/wire/kv_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
-import { type Lane, type Operation, type OperationInit, WriteOperation } from './operation.js';
+import { type Lane, type Operation, type OperationInit, WriteOperation, type WriteOwner } from './operation.js';
 import { batchGetOperation } from './repeatable_operations.js';
 
 /** The context of a multi-key operation, which is split by shard and whose results are then combined. */
@@ -20,6 +20,7 @@ export interface BatchContext {
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   readonly lane: Lane;
+  readonly owner?: WriteOwner;
   /** Receives the keys of each response to a read that has missed some of them. */
   readonly onStamps?: (keys: readonly Buffer[], stamps: AbsenceStamps) => void;
 }
@@ -135,13 +136,14 @@ function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]
 }
 
 export function createInit(
-  { consistency, maxStalenessMs, deadlineMs }: BatchContext,
+  { consistency, maxStalenessMs, deadlineMs, owner }: BatchContext,
   items: readonly BatchItem<unknown>[],
   reject: OperationInit['reject'],
 ): OperationInit {
   // A transaction that has read only ranges has no items. Its coordinator routes each step.
   const key = items[0]?.encodedKey ?? Buffer.alloc(0);
-  return { key, consistency, maxStalenessMs, deadlineMs, bytes: items.reduce((sum, i) => sum + i.bytes, 0), reject };
+  const bytes = items.reduce((sum, i) => sum + i.bytes, 0);
+  return { key, consistency, maxStalenessMs, deadlineMs, bytes, reject, owner };
 }
 
 export function additionalKeys(items: readonly BatchItem<unknown>[]): Buffer[] {

@@ -124,6 +124,11 @@ export class KeyQueues<T extends QueuedWrite> {
     }
   }
 
+  waitsForRange(write: T): boolean {
+    for (const { blocked } of this.#ranges.values()) if (blocked.has(write)) return true;
+    return false;
+  }
+
   #leaveRanges(write: T): void {
     for (const later of this.#ranges.get(write)?.blocked ?? []) {
       if (--later.blockedQueues === 0) this.#ready.push(later);

@@ -68,6 +68,15 @@ export interface OperationInit {
   /** Key and value bytes, for the limit on bytes in flight. */
   readonly bytes: number;
   readonly reject: (error: SkerryError) => void;
+  /** Notified if the operation is a write and is abandoned. */
+  readonly owner?: WriteOwner | undefined;
+}
+
+/** Needs to know whether a write that has failed may still be applied (session.ts). */
+export interface WriteOwner {
+  partAbandoned(): void;
+  /** The abandoned write can no longer be applied. */
+  abandonedPartFinished(): void;
 }
 
 export abstract class Operation implements WireOp, WheelEntry {
@@ -99,6 +108,8 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** True while it counts as in flight. */
   admitted = false;
   parked = false;
+  /** True while it waits for a range deletion, or for a slot after that. */
+  deferred = false;
   /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
   isBackground = false;
   /** If not 0, only this store can serve it, and it fails if the store is unreachable. */
@@ -201,6 +212,7 @@ export class WriteOperation extends Operation {
   isSentAlone = false;
   /** Whether it joins the queues of `key` and `moreKeys`. */
   readonly usesKeyQueues: boolean = true;
+  readonly owner: WriteOwner | undefined;
   readonly #mutations: readonly Mutation[];
   readonly #conditions: WriteConditions;
   /** Passes the result to the caller. The result may also come from its owner or a write run. */
@@ -214,6 +226,7 @@ export class WriteOperation extends Operation {
     conditions = noConditions,
   ) {
     super(init);
+    this.owner = init.owner;
     this.moreKeys = moreKeys;
     this.#mutations = mutations;
     this.#conditions = conditions;

@@ -77,13 +77,17 @@ export class Router implements SuspendingRouter {
     const callbacks = {
       start: (operation: Operation) => this.#start(operation),
       fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
+      reject: (operation: Operation, error: SkerryError) => this.#rejectRetryable(operation, error),
     };
     this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, limits);
     const admissionControl = this.#admissionControl;
     this.#writes = new SessionWrites(
       this.cache,
       () => port.openSession(),
-      (write) => admissionControl.leaveWrite(write),
+      (write) => {
+        admissionControl.leaveWrite(write);
+        write.owner?.abandonedPartFinished();
+      },
     );
     this.#idempotentPolicy = idempotentPolicy((operation) => admissionControl.leave(operation));
     this.#writePolicy = new WritePolicy({
@@ -104,9 +108,10 @@ export class Router implements SuspendingRouter {
   }
 
   stats(): RouterStats {
+    const { inFlight, waiting, deferred } = this.#admissionControl.admission;
     return {
-      inFlight: this.#admissionControl.admission.inFlight,
-      waiting: this.#admissionControl.admission.waiting,
+      inFlight,
+      waiting: waiting + deferred,
       retries: this.#retries,
       lookUps: this.#routeLookups.count,
       failures: { ...this.#failures },

@@ -144,6 +144,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     this.#writes.forget(write);
     if (isAbandoned) {
       this.#admissionControl.admission.park(write);
+      write.owner?.partAbandoned();
       this.#writes.session.abandon(write.sessionEntry);
     } else {
       this.#writes.session.remove(write.sessionEntry);

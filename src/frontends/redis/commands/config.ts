@@ -66,7 +66,7 @@ async function changeSettings({ settings, peers, client }: Frontend, values: Map
   const hadIndex = isNotified(settings.eventFlags, 'x');
   const needsIndex = isNotified(values.get('notify-keyspace-events') ?? settings.eventFlags, 'x');
   const isNewIndex = needsIndex && !hadIndex;
-  const deleteIndex = (): Promise<void> => client.deleteRange({ prefix: expiryIndexPrefix() });
+  const deleteIndex = (): Promise<void> => client.deleteRangeByShard({ prefix: expiryIndexPrefix() });
   // An interrupted CONFIG SET may have left rows that no command has kept up to date.
   if (isNewIndex) await deleteIndex();
   await settings.store(values, isNewIndex ? [startBackfill] : []);

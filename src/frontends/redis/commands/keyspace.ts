@@ -115,8 +115,8 @@ function flushCommand(scope: 'database' | 'all'): SessionCommand {
     if (!['', 'SYNC', 'ASYNC'].includes(args.map(toKeyword).join(' '))) throw syntaxError();
     const { client, settings } = session.frontend;
     const database = scope === 'all' ? undefined : session.database;
-    if (isNotified(settings.eventFlags, 'x')) await client.deleteRange({ prefix: expiryIndexPrefix(database) });
-    await client.deleteRange(database === undefined ? allDatabaseRows : databaseRows(database));
+    if (isNotified(settings.eventFlags, 'x')) await client.deleteRangeByShard({ prefix: expiryIndexPrefix(database) });
+    await client.deleteRangeByShard(database === undefined ? allDatabaseRows : databaseRows(database));
     return ok;
   };
   return { isExclusive: true, access: 'write', arity: -1, run };
