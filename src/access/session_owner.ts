@@ -19,8 +19,9 @@ const serverTag = ownerTags - 1;
 export const serverNumber = -1;
 
 /**
- * A client can connect with a certificate before its user is created, and keeps its session when access control
- * is enabled. That user has no number yet, so the session is reserved for a hash of the certificate's name:
+ * A client can connect with a certificate before its user is created, and keeps its session when access
+ * control is enabled. That user has no number yet, so the session is reserved for a hash of the certificate's
+ * name:
  *
  *     reservedFrom + (id * nameHashes + hash of the name) * ownerTags + unownedTag
  *

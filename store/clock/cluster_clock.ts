@@ -10,8 +10,8 @@
  * The shard's time (store/shard/shard_clock.ts) never goes back, so an expired entry stays expired under
  * every leader. If a wrong time reaches a shard anyway, time_repair.ts sets it back.
  *
- * A starting store whose wall clock is outvoted sets its trusted clock to the cluster time. Otherwise a rolling
- * restart would turn a jump that every store ignored into the time of the majority.
+ * A starting store whose wall clock is outvoted sets its trusted clock to the cluster time. Otherwise a
+ * rolling restart would turn a jump that every store ignored into the time of the majority.
  *
  * Limitation: if a majority restarts together with wrong clocks, the cluster time steps to that time.
  */

@@ -86,8 +86,8 @@ export class ClientAdmission<T extends Admitted> {
   }
 
   /**
-   * Admits and returns a resumed item, or null if there is none or it does not fit. Parked items cannot keep it
-   * out, because they may be waiting for it.
+   * Admits and returns a resumed item, or null if there is none or it does not fit. Parked items cannot keep
+   * it out, because they may be waiting for it.
    */
   nextResumed(): T | null {
     while (this.#resumed.at(-1)?.done === true) this.#resumed.pop();

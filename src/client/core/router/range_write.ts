@@ -5,8 +5,8 @@ import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js'
 
 /**
  * Holds the position of a range deletion among the writes of its client, and is never sent. It starts `work`
- * when the earlier writes to the range have finished, and the later ones wait until `work` has settled and none of
- * its writes can be applied any longer.
+ * when the earlier writes to the range have finished, and the later ones wait until `work` has settled and
+ * none of its writes can be applied any longer.
  */
 export class RangeWrite extends SuspendableWrite implements WriteOwner {
   override readonly usesKeyQueues = false;
@@ -16,8 +16,8 @@ export class RangeWrite extends SuspendableWrite implements WriteOwner {
   #onPartsFinished: (() => void) | null = null;
 
   /**
-   * The operations of `work` must have the given owner. They must use the direct lane, because the queued ones
-   * may be waiting for them.
+   * The operations of `work` must have the given owner. They must use the direct lane, because the queued
+   * ones may be waiting for them.
    */
   constructor(init: OperationInit, contains: KeyFilter, work: (owner: WriteOwner) => Promise<void>) {
     super(init, noKeys, [], () => undefined);
