@@ -35,6 +35,8 @@ COPY --from=build /app/bin ./bin
 COPY --from=build /app/proto ./proto
 COPY --from=build /app/dist ./dist
 COPY --from=accelerator /app/dist/native ./dist/native
+# A store loads the accelerator only if it was built from these sources.
+COPY --from=accelerator /app/src/storage/accelerator ./src/storage/accelerator
 COPY --from=build /app/src/tools/dashboard ./src/tools/dashboard
 COPY --from=build /app/deploy/health_check.js ./deploy/health_check.js
 # Fails the build if the image has no RocksDB binding that loads.

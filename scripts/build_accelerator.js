@@ -9,22 +9,24 @@ import { findToolchain, headers, root, source } from './accelerator_compiler.js'
 
 const directory = process.argv[2] ?? join(root, 'dist/native');
 const addon = join(directory, 'accelerator.node');
-/** Says what the addon was built from. src/storage/accelerator/addon.ts loads it only if that still holds. */
+/** Has the hashes of the addon and its source. src/storage/accelerator/addon.ts loads it only if they match. */
 const stampFile = join(directory, 'accelerator.json');
+
+function hashFiles(paths) {
+  return paths.reduce((hash, path) => hash.update(readFileSync(path)), createHash('sha256')).digest('hex');
+}
 
 /** Returns why the addon was not built, or null. */
 function build() {
   mkdirSync(directory, { recursive: true });
-  const sourceHash = createHash('sha256')
-    .update(Buffer.concat([source, ...headers].map((path) => readFileSync(path))))
-    .digest('hex');
+  const sourceHash = hashFiles([source, ...headers]);
   const previous = existsSync(stampFile) ? readFileSync(stampFile, 'utf8') : '';
   // An addon from another source must not be loaded, even if no new one can be built.
   if (!previous.includes(sourceHash)) rmSync(stampFile, { force: true });
   const { obstacle, compiler, flags, binary, version } = findToolchain();
   if (obstacle !== undefined) return obstacle;
-  const stamp = JSON.stringify({ binding: version, source: sourceHash });
-  if (existsSync(addon) && previous === stamp) return null;
+  const makeStamp = () => JSON.stringify({ binding: version, source: sourceHash, addon: hashFiles([addon]) });
+  if (existsSync(addon) && previous === makeStamp()) return null;
   rmSync(stampFile, { force: true });
   // A running store may have the old file mapped, so it is replaced and not overwritten.
   const output = `${addon}.${process.pid}`;
@@ -40,7 +42,7 @@ function build() {
     return `${compiler} failed: ${firstError ?? `it exited with ${result.signal ?? result.status}`}`;
   }
   renameSync(output, addon);
-  writeFileSync(stampFile, stamp);
+  writeFileSync(stampFile, makeStamp());
   return null;
 }
 

@@ -70,8 +70,11 @@ export const readerGetsPerYield = 64;
 export const readerIdleMs = 60_000;
 /** The young generation of a reader thread's heap, in MiB. A job allocates little, and keeps nothing. */
 export const readerYoungHeapMb = 4;
-/** The view reads that may occupy libuv's pool. The Raft log needs the rest of its four threads. */
-export const pooledViewReadsMax = 2;
+/**
+ * The view reads and ingestion steps that may occupy libuv's pool together. Of its four threads, the sync of
+ * the engine's WAL takes another one, which leaves one for the Raft log.
+ */
+export const pooledEngineCallsMax = 2;
 
 /** The maximum number of the accelerator's threads for gets, and therefore of their concurrent disk reads. */
 export const acceleratedGetThreadsMax = 64;
@@ -84,6 +87,8 @@ export const ingestAfterBytes = 4 * 1024 * 1024;
 export const ingestedFileBytes = 64 * 1024 * 1024;
 /** An incoming table file goes to the disk in steps of this size, so that its final sync is short. */
 export const tableWritebackBytes = 1024 * 1024;
+/** The rows of an incoming table file that stay in memory to train its dictionary, which samples 1.6 MB. */
+export const tableDictionaryBufferBytes = 2 * 1024 * 1024;
 /** Ingestion waits while level 0 has this many files. RocksDB compacts it at 4, and slows writes at 20. */
 export const ingestLevel0FilesMax = 8;
 export const ingestPollMs = 50;

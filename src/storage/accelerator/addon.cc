@@ -572,7 +572,10 @@ napi_value packPage(const Call& call) {
 
 napi_value openTable(const Call& call) {
   Attachment& attachment = call.attachment();
-  const rocksdb::Options options = attachment.db->GetOptions();
+  rocksdb::Options options = attachment.db->GetOptions();
+  // This writer has no target file size, so by default it would buffer the whole file to train a dictionary.
+  options.compression_opts.max_dict_buffer_bytes = call.count(3);
+  options.bottommost_compression_opts.max_dict_buffer_bytes = call.count(3);
   rocksdb::EnvOptions files(options);
   files.bytes_per_sync = call.count(2);
   auto table = std::make_unique<Table>(files, options);

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
@@ -52,8 +53,11 @@ export interface Addon {
     tag: number,
     skip: number,
   ): Promise<[page: Buffer, rows: number, bytes: number]>;
-  /** Creates a table file. Its writeback starts after every `writebackBytes`. */
-  openTable(db: Attachment, path: Buffer, writebackBytes: number): number;
+  /**
+   * Creates a table file. Its writeback starts after every `writebackBytes`. With compression, its first
+   * `dictionaryBufferBytes` stay in memory until a dictionary has been trained on them.
+   */
+  openTable(db: Attachment, path: Buffer, writebackBytes: number, dictionaryBufferBytes: number): number;
   /** Each run consists of whole packed rows. Rejects with the code UNSORTED unless their keys ascend. */
   appendRows(db: Attachment, table: number, prefix: Buffer, runs: readonly Buffer[]): Promise<unknown>;
   /** Completes and syncs the file. */
@@ -71,8 +75,15 @@ export const supportedBindingVersion = '12.2.12';
 
 const require = createRequire(import.meta.url);
 
-function readVersion(path: string, field: string): unknown {
+function readField(path: string, field: string): unknown {
   return (JSON.parse(readFileSync(path, 'utf8')) as Record<string, unknown>)[field];
+}
+
+/** The files that scripts/build_accelerator.js compiles, in the order in which it hashes them. */
+const sources = ['addon.cc', 'get_threads.h'].map((name) => join(packageRoot, 'src/storage/accelerator', name));
+
+function hashFiles(paths: readonly string[]): string {
+  return paths.reduce((hash, path) => hash.update(readFileSync(path)), createHash('sha256')).digest('hex');
 }
 
 /**
@@ -84,12 +95,16 @@ export function loadAddon(directory = join(packageRoot, 'dist/native')): Addon |
   const remedy = `to build it, run: node ${join(packageRoot, 'scripts/build_accelerator.js')}`;
   if (!existsSync(stamp)) return `it is not built; ${remedy}`;
   try {
-    const installed = readVersion(require.resolve('@nxtedition/rocksdb/package.json'), 'version');
+    const installed = readField(require.resolve('@nxtedition/rocksdb/package.json'), 'version');
     if (installed !== supportedBindingVersion) {
       return `it needs @nxtedition/rocksdb ${supportedBindingVersion}, but ${String(installed)} is installed`;
     }
-    if (readVersion(stamp, 'binding') !== installed) return `it was built for another binding; ${remedy}`;
-    return require(join(directory, 'accelerator.node')) as Addon;
+    if (readField(stamp, 'binding') !== installed) return `it was built for another binding; ${remedy}`;
+    if (readField(stamp, 'source') !== hashFiles(sources)) return `it was built for another release; ${remedy}`;
+    // Loading a truncated library raises SIGBUS instead of an exception.
+    const addon = join(directory, 'accelerator.node');
+    if (readField(stamp, 'addon') !== hashFiles([addon])) throw new Error('the file is incomplete or corrupt');
+    return require(addon) as Addon;
   } catch (error) {
     return `it failed to load (${errorMessage(error).split('\n', 1).join()}); remove ${directory}, and ${remedy}`;
   }

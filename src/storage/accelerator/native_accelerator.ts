@@ -1,15 +1,15 @@
-import pLimit from 'p-limit';
 import type { EmptySpans } from '../empty_spans.js';
 import type { EncodedScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import {
   acceleratedGetThreadsMax,
   acceleratedReadAheadBytes,
-  pooledViewReadsMax,
   readAheadRowsMin,
   scanCheckpointStride,
+  tableDictionaryBufferBytes,
   tableWritebackBytes,
 } from '../limits.js';
+import { inSharedPool } from '../pool_share.js';
 import { rethrow, translateErrors } from '../rocksdb/nxtedition_errors.js';
 import type { NativeDatabase } from '../rocksdb/nxtedition_module.js';
 import { unpackBuffers } from '../rocksdb/rocksdb_protocol.js';
@@ -21,7 +21,6 @@ export class NativeAccelerator implements Accelerator {
   getThreads = 0;
   readonly #addon: Addon;
   readonly #db: Attachment;
-  readonly #inPool = pLimit(pooledViewReadsMax);
 
   constructor(addon: Addon, db: NativeDatabase) {
     this.#addon = addon;
@@ -71,7 +70,7 @@ export class NativeAccelerator implements Accelerator {
     const view = this.#addon.openView(this.#db, acceleratedReadAheadBytes);
     return {
       pack: async ({ start, end, limit, maxBytes, tag, skip }) => {
-        const packing = this.#inPool(() =>
+        const packing = inSharedPool(() =>
           this.#addon.packPage(this.#db, view, start, end, limit, maxBytes, tag, skip),
         );
         const [page, ...numbers] = await packing.catch(rethrow);
@@ -83,11 +82,11 @@ export class NativeAccelerator implements Accelerator {
 
   openTable(path: string): TableFile {
     const name = Buffer.from(path);
-    const table = this.#addon.openTable(this.#db, name, tableWritebackBytes);
+    const table = this.#addon.openTable(this.#db, name, tableWritebackBytes, tableDictionaryBufferBytes);
     return {
-      append: (prefix, runs) => this.#addon.appendRows(this.#db, table, prefix, runs),
-      finish: () => this.#addon.finishTable(this.#db, table),
-      ingest: () => this.#addon.ingest(this.#db, name).catch(rethrow),
+      append: (prefix, runs) => inSharedPool(() => this.#addon.appendRows(this.#db, table, prefix, runs)),
+      finish: () => inSharedPool(() => this.#addon.finishTable(this.#db, table)),
+      ingest: () => inSharedPool(() => this.#addon.ingest(this.#db, name)).catch(rethrow),
       close: () => this.#addon.close(this.#db, table),
     };
   }

@@ -28,7 +28,7 @@ export class TableFiles {
   readonly #accelerator: Pick<Accelerator, 'openTable'>;
   readonly #directory: string;
   readonly #countLevel0Files: () => number;
-  /** The Raft log shares libuv's thread pool, so all loaders together occupy one of its threads. */
+  /** All loaders together take one thread of the shared pool (pool_share.ts), so that view reads go on. */
   readonly #inPool = pLimit(1);
   /** Concurrent ingestions would all pass the same check of level 0. */
   readonly #ingesting = pLimit(1);

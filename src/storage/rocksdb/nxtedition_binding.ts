@@ -1,5 +1,4 @@
 import { existsSync } from 'node:fs';
-import pLimit from 'p-limit';
 import { assert } from '../../base/assert.js';
 import { loadAddon } from '../accelerator/addon.js';
 import { NativeAccelerator } from '../accelerator/native_accelerator.js';
@@ -7,7 +6,8 @@ import { callAsync } from '../call_async.js';
 import { directoryBytes } from '../directory_space.js';
 import { EngineError } from '../engine.js';
 import type { RowRange } from '../keys.js';
-import { infoLogCheckMs, pooledViewReadsMax, tableBytesPerCacheByteMax } from '../limits.js';
+import { infoLogCheckMs, tableBytesPerCacheByteMax } from '../limits.js';
+import { inSharedPool } from '../pool_share.js';
 import { readCompactionState } from './compaction_state.js';
 import { trimInfoLogs } from './info_log.js';
 import { rethrow, translateErrors } from './nxtedition_errors.js';
@@ -75,7 +75,6 @@ class NxteditionDatabase implements Database {
   readonly #db: NativeDatabase;
   /** Only the thread that opened the database has one. */
   readonly #logTimer: NodeJS.Timeout | undefined;
-  readonly #inPool = pLimit(pooledViewReadsMax);
 
   constructor(
     native: NxteditionModule,
@@ -163,7 +162,7 @@ class NxteditionDatabase implements Database {
   }
 
   #readInPool(iterator: NativeIterator, rowsMax: number): Promise<CursorRows> {
-    return this.#inPool(() => callAsync<CursorRows>((done) => this.#native.iterator_nextv(iterator, rowsMax, done)));
+    return inSharedPool(() => callAsync<CursorRows>((done) => this.#native.iterator_nextv(iterator, rowsMax, done)));
   }
 
   #openIterator(options: Parameters<NxteditionModule['iterator_init']>[1]): NativeIterator {

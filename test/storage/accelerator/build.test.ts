@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -61,5 +61,17 @@ void t.test('an addon for another binding or a damaged one is not loaded', { ski
   const damaged = copyOfBuild(t);
   writeFileSync(join(damaged, 'accelerator.node'), 'not a library');
   t.match(loadAddon(damaged), /^it failed to load \(.+\); remove /);
+  const truncated = copyOfBuild(t);
+  truncateSync(join(truncated, 'accelerator.node'), 20_000);
+  t.match(loadAddon(truncated), /^it failed to load \(the file is incomplete or corrupt\); remove /);
+  t.match(build(truncated, { CXX: 'false' })[2], /false failed/, 'the script compiles it again');
+  t.end();
+});
+
+void t.test('an addon from the source of another release is not loaded', { skip }, (t) => {
+  const directory = copyOfBuild(t);
+  const stamp = join(directory, 'accelerator.json');
+  writeFileSync(stamp, JSON.stringify({ ...(JSON.parse(readFileSync(stamp, 'utf8')) as object), source: 'a' }));
+  t.match(loadAddon(directory), /^it was built for another release; to build it/);
   t.end();
 });
