@@ -8,29 +8,60 @@ export interface LoopLag {
   readonly meanUs: number;
 }
 
-type Delays = Pick<IntervalHistogram, 'enable' | 'mean' | 'percentile' | 'reset'>;
+type Delays = Pick<IntervalHistogram, 'count' | 'enable' | 'mean' | 'percentile' | 'reset'>;
 
 /** Measures how late the timers of this thread run. */
 export class EventLoopLag {
   readonly #delays: Delays;
+  readonly #nowMs: () => number;
+  #resetAtMs: number;
 
-  constructor(monitor: (options: { resolution: number }) => Delays = monitorEventLoopDelay) {
+  constructor(
+    monitor: (options: { resolution: number }) => Delays = monitorEventLoopDelay,
+    nowMs: () => number = () => performance.now(),
+  ) {
     this.#delays = monitor({ resolution: sampleIntervalMs });
     this.#delays.enable();
+    this.#nowMs = nowMs;
+    this.#resetAtMs = nowMs();
   }
 
   /** Returns a percentile of the lag since the last reset(), in microseconds. */
   percentileUs(percentile: number): number {
-    return Math.max(0, Math.round(this.#delays.percentile(percentile) / 1e3 - sampleIntervalMs * 1e3));
+    const { count } = this.#delays;
+    const recordedMs = count === 0 ? 0 : this.#delays.percentile(percentile) / 1e6 - sampleIntervalMs;
+    const selectsLongest = (percentile / 100) * (count + 1) > count;
+    return toMicroseconds(Math.max(recordedMs, selectsLongest ? this.#unrecordedLagMs() : 0));
   }
 
   /** Returns the mean lag since the last reset(), in microseconds. */
   meanUs(): number {
-    // The mean of an empty histogram is NaN.
-    return Math.max(0, Math.round(this.#delays.mean / 1e3 - sampleIntervalMs * 1e3) || 0);
+    const { count } = this.#delays;
+    const unrecordedMs = this.#unrecordedLagMs();
+    const samples = count + (unrecordedMs > 0 ? 1 : 0);
+    return samples === 0 ? 0 : toMicroseconds((this.#recordedMs() - count * sampleIntervalMs + unrecordedMs) / samples);
   }
 
   reset(): void {
     this.#delays.reset();
+    this.#resetAtMs = this.#nowMs();
   }
+
+  #recordedMs(): number {
+    const { count, mean } = this.#delays;
+    // The mean of an empty histogram is NaN.
+    return count === 0 ? 0 : (count * mean) / 1e6;
+  }
+
+  /**
+   * The histogram omits the time from a reset to the next timer, and the time since the last timer. Each
+   * normally lasts at most one interval. Any excess is a stall, which counts as one more sample.
+   */
+  #unrecordedLagMs(): number {
+    return Math.max(0, this.#nowMs() - this.#resetAtMs - this.#recordedMs() - 2 * sampleIntervalMs);
+  }
+}
+
+function toMicroseconds(lagMs: number): number {
+  return Math.max(0, Math.round(lagMs * 1e3));
 }
