@@ -8,12 +8,15 @@ name: skerry
 x-logging: &logging { driver: local }
 x-placement: &placement
   image: skerry
+  # A server that is not process 1 can be killed by its watchdog if a hung disk blocks its exit.
+  init: true
   restart: unless-stopped
   stop_grace_period: 30s
   logging: *logging
   depends_on: { certificates: { condition: service_completed_successfully } }
 x-store: &store
   image: skerry
+  init: true
   restart: unless-stopped
   stop_grace_period: 30s
   logging: *logging

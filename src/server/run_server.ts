@@ -12,7 +12,7 @@ import { EngineError } from '../storage/engine.js';
 import { AddressInUseError, BindError } from '../net/transport/port/host_port.js';
 import { addConfigFlags, readConfigSources } from '../base/config/load_config.js';
 import { packageVersion } from '../base/package_root.js';
-import { startExitWatchdog } from './exit_watchdog.js';
+import { exitAfterError, killProcess } from './forced_exit.js';
 import { writeReadyFile } from './ready_file.js';
 
 /** The process exits after this time even if graceful shutdown has not finished. */
@@ -91,8 +91,8 @@ export async function runServer<C extends ServerConfig, S extends Server>(
       logger?.debug({ err: error }, 'the server could not start');
     }
     if (logger !== null && created?.isDiskStalled?.() === true) killProcess('the disk is stalled', logger);
-    if (logger !== null && serving) startExitWatchdog(logger);
-    process.exit(code);
+    // Only a server that has been created can have blocked threads.
+    return logger === null || created === null ? process.exit(code) : exitAfterError(code, logger);
   };
   process.on('uncaughtException', fatal);
   process.on('unhandledRejection', fatal);
@@ -165,21 +165,9 @@ function closeAndExit(server: Server, reason: string, logger: Logger): void {
     (error: unknown) => {
       logger.error({ err: error }, 'graceful shutdown failed');
       killIfStalled();
-      startExitWatchdog(logger);
-      process.exit(exitCodes.failure);
+      exitAfterError(exitCodes.failure, logger);
     },
   );
-}
-
-/**
- * Ends the process without waiting for its threads. process.exit() joins them, and thus never returns while
- * one is blocked on the disk. No acknowledged write is lost, because every start runs crash recovery.
- */
-function killProcess(reason: string, logger: Logger): never {
-  logger.error({ why: reason, pid: process.pid }, 'killing the process');
-  process.kill(process.pid, 'SIGKILL');
-  // Process 1 of a container ignores its own SIGKILL.
-  process.abort();
 }
 
 function stopOnSignal(stop: (reason: string) => void, onStdinEnd: boolean): void {

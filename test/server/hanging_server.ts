@@ -13,7 +13,7 @@ await runServer(
       const blocked = readFile(fifo);
       process.on('SIGUSR2', () => fatal(new Error('as meant')));
       return {
-        start: () => Promise.resolve(),
+        start: () => (knowledge === 'starting' ? Promise.reject(new Error('as meant')) : Promise.resolve()),
         close: () => blocked.then(() => undefined),
         isDiskStalled: () => knowledge === 'stalled',
       };

@@ -8,7 +8,7 @@ import { testDirectory } from '../support/test_directory.js';
 
 async function start(
   t: Test,
-  knowledge: 'stalled' | 'unaware',
+  knowledge: 'stalled' | 'unaware' | 'starting',
   prefix: readonly string[] = [],
 ): Promise<ChildProcessWithoutNullStreams> {
   const fifo = join(testDirectory(t), 'fifo');
@@ -22,7 +22,7 @@ async function start(
   ];
   const server = spawn(command, args);
   t.teardown(() => server.kill('SIGKILL'));
-  await once(server.stdout, 'data');
+  if (knowledge !== 'starting') await once(server.stdout, 'data');
   return server;
 }
 
@@ -32,6 +32,7 @@ for (const [name, knowledge, signals, logged] of [
   ['on a second signal', 'unaware', ['SIGTERM', 'SIGINT'], 'second request to stop'],
   ['after a fatal error', 'stalled', ['SIGUSR2'], 'as meant.*the disk is stalled'],
   ['after a fatal error, before it has noticed the stall', 'unaware', ['SIGUSR2'], 'as meant'],
+  ['after an error during its start', 'starting', [], 'as meant'],
 ] as const) {
   await t.test(`a server with a blocked thread exits ${name}`, async (t) => {
     const server = await start(t, knowledge);
@@ -50,4 +51,13 @@ await t.test('a server with a blocked thread exits as process 1 of a container',
   const server = await start(t, 'stalled', ['unshare', ...namespace, 'sh', '-c', script, 'sh']);
   server.stdin.write('stop\n');
   t.match((await ended(server)).stderr, /the disk is stalled","pid":1,/);
+});
+
+await t.test('process 1 exits after a fatal error, before it has noticed the stall', { skip }, async (t) => {
+  const script = 'ulimit -c 0; exec 3<&0; (read -r line <&3; kill -USR2 1) & exec "$@"';
+  const server = await start(t, 'unaware', ['unshare', ...namespace, 'sh', '-c', script, 'sh']);
+  server.stdin.write('fail\n');
+  t.match((await ended(server)).stderr, /as meant/);
+  if ('execve' in process) t.equal(server.exitCode, 1);
+  else t.not(server.exitCode, 0);
 });
