@@ -27,7 +27,7 @@ export async function* watch(call: GatewayCall, request: wire.WatchRequest): Asy
     const shown = selection?.needsFilter === true ? found.filter(({ key }) => !isReserved(key)) : found;
     // An empty response marks the end of the initial state, so omitting changes must not produce one.
     if (shown.length === 0 && found.length > 0) continue;
-    for (const part of divide(shown.map(fromWatch))) yield { changes: part };
+    for (const part of divide(shown.map(fromWatch))) yield { changes: part, heartbeat: false };
   }
 }
 
@@ -52,7 +52,13 @@ export async function* changes(
     const parts = divide(needsFilter ? all.filter(({ key }) => !isReserved(key)) : all);
     for (const [at, part] of parts.entries()) {
       const continues = at < parts.length - 1;
-      yield { changes: part, cursor: continues ? '' : batch.cursor, initial: batch.isInitial, continues };
+      yield {
+        changes: part,
+        cursor: continues ? '' : batch.cursor,
+        initial: batch.isInitial,
+        continues,
+        heartbeat: false,
+      };
     }
   }
 }

@@ -27,7 +27,7 @@ export async function* holdLock(call: GatewayCall, stream: Readable): AsyncGener
   lock.signal.addEventListener('abort', lose);
   try {
     if (lock.signal.aborted) lose();
-    yield { token, validForMs: 0 };
+    yield { token, validForMs: 0, heartbeat: false };
     for (;;) {
       const request = (await readRequest(call, stream)) ?? (await untilAborted(call.signal));
       if (request.value !== true) {
@@ -35,7 +35,7 @@ export async function* holdLock(call: GatewayCall, stream: Readable): AsyncGener
       }
       isPromised = request.$case === 'confirm';
       if (!isPromised) return;
-      yield { token, validForMs: Math.floor(lock.lease.remainingMs) };
+      yield { token, validForMs: Math.floor(lock.lease.remainingMs), heartbeat: false };
     }
   } finally {
     lock.signal.removeEventListener('abort', lose);

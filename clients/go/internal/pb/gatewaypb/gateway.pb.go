@@ -901,6 +901,7 @@ type WatchRequest struct {
 	Range         *KeyRange              `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
 	SinceRevision uint64                 `protobuf:"varint,4,opt,name=since_revision,json=sinceRevision,proto3" json:"since_revision,omitempty"`
 	ReservedKeys  bool                   `protobuf:"varint,5,opt,name=reserved_keys,json=reservedKeys,proto3" json:"reserved_keys,omitempty"`
+	HeartbeatMs   uint32                 `protobuf:"varint,6,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -970,9 +971,17 @@ func (x *WatchRequest) GetReservedKeys() bool {
 	return false
 }
 
+func (x *WatchRequest) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
 type WatchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	Heartbeat     bool                   `protobuf:"varint,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1012,6 +1021,13 @@ func (x *WatchResponse) GetChanges() []*Change {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *WatchResponse) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return false
 }
 
 type Change struct {
@@ -1106,6 +1122,7 @@ type ChangesRequest struct {
 	Snapshot      bool                   `protobuf:"varint,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Transactions  bool                   `protobuf:"varint,5,opt,name=transactions,proto3" json:"transactions,omitempty"`
 	ReservedKeys  bool                   `protobuf:"varint,6,opt,name=reserved_keys,json=reservedKeys,proto3" json:"reserved_keys,omitempty"`
+	HeartbeatMs   uint32                 `protobuf:"varint,7,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1182,12 +1199,20 @@ func (x *ChangesRequest) GetReservedKeys() bool {
 	return false
 }
 
+func (x *ChangesRequest) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
 type ChangesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	Cursor        string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Initial       bool                   `protobuf:"varint,3,opt,name=initial,proto3" json:"initial,omitempty"`
 	Continues     bool                   `protobuf:"varint,4,opt,name=continues,proto3" json:"continues,omitempty"`
+	Heartbeat     bool                   `protobuf:"varint,5,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1246,6 +1271,13 @@ func (x *ChangesResponse) GetInitial() bool {
 func (x *ChangesResponse) GetContinues() bool {
 	if x != nil {
 		return x.Continues
+	}
+	return false
+}
+
+func (x *ChangesResponse) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
 	}
 	return false
 }
@@ -1357,6 +1389,8 @@ type AcquireLock struct {
 	WaitTimeoutMs uint32                 `protobuf:"varint,5,opt,name=wait_timeout_ms,json=waitTimeoutMs,proto3" json:"wait_timeout_ms,omitempty"`
 	ValueJson     string                 `protobuf:"bytes,6,opt,name=value_json,json=valueJson,proto3" json:"value_json,omitempty"`
 	ResumeToken   uint64                 `protobuf:"varint,7,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	WillConfirm   bool                   `protobuf:"varint,8,opt,name=will_confirm,json=willConfirm,proto3" json:"will_confirm,omitempty"`
+	HeartbeatMs   uint32                 `protobuf:"varint,9,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1440,10 +1474,25 @@ func (x *AcquireLock) GetResumeToken() uint64 {
 	return 0
 }
 
+func (x *AcquireLock) GetWillConfirm() bool {
+	if x != nil {
+		return x.WillConfirm
+	}
+	return false
+}
+
+func (x *AcquireLock) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
 type LockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	ValidForMs    uint32                 `protobuf:"varint,2,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	Heartbeat     bool                   `protobuf:"varint,3,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1490,6 +1539,13 @@ func (x *LockResponse) GetValidForMs() uint32 {
 		return x.ValidForMs
 	}
 	return 0
+}
+
+func (x *LockResponse) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return false
 }
 
 var File_skerry_go_gateway_v1_gateway_proto protoreflect.FileDescriptor
@@ -1556,15 +1612,17 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\aresults\x18\x05 \x03(\v2$.skerry_go.gateway.v1.MutationResultR\aresults\"D\n" +
 	"\x0eMutationResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x1c\n" +
-	"\acounter\x18\x02 \x01(\x03B\x020\x01R\acounter\"\xc0\x01\n" +
+	"\acounter\x18\x02 \x01(\x03B\x020\x01R\acounter\"\xe3\x01\n" +
 	"\fWatchRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x124\n" +
 	"\x05range\x18\x03 \x01(\v2\x1e.skerry_go.gateway.v1.KeyRangeR\x05range\x12%\n" +
 	"\x0esince_revision\x18\x04 \x01(\x04R\rsinceRevision\x12#\n" +
-	"\rreserved_keys\x18\x05 \x01(\bR\freservedKeys\"G\n" +
+	"\rreserved_keys\x18\x05 \x01(\bR\freservedKeys\x12!\n" +
+	"\fheartbeat_ms\x18\x06 \x01(\rR\vheartbeatMs\"e\n" +
 	"\rWatchResponse\x126\n" +
-	"\achanges\x18\x01 \x03(\v2\x1c.skerry_go.gateway.v1.ChangeR\achanges\"\xdc\x01\n" +
+	"\achanges\x18\x01 \x03(\v2\x1c.skerry_go.gateway.v1.ChangeR\achanges\x12\x1c\n" +
+	"\theartbeat\x18\x02 \x01(\bR\theartbeat\"\xdc\x01\n" +
 	"\x06Change\x124\n" +
 	"\x04type\x18\x01 \x01(\x0e2 .skerry_go.gateway.v1.ChangeTypeR\x04type\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1a\n" +
@@ -1572,24 +1630,26 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x05entry\x18\x04 \x01(\v2\x1b.skerry_go.gateway.v1.EntryR\x05entry\x12\x19\n" +
 	"\bsort_key\x18\x05 \x01(\fR\asortKey\x12 \n" +
 	"\fend_sort_key\x18\x06 \x01(\fR\n" +
-	"endSortKey\"\xdd\x01\n" +
+	"endSortKey\"\x80\x02\n" +
 	"\x0eChangesRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x124\n" +
 	"\x05range\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.KeyRangeR\x05range\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x1a\n" +
 	"\bsnapshot\x18\x04 \x01(\bR\bsnapshot\x12\"\n" +
 	"\ftransactions\x18\x05 \x01(\bR\ftransactions\x12#\n" +
-	"\rreserved_keys\x18\x06 \x01(\bR\freservedKeys\"\x99\x01\n" +
+	"\rreserved_keys\x18\x06 \x01(\bR\freservedKeys\x12!\n" +
+	"\fheartbeat_ms\x18\a \x01(\rR\vheartbeatMs\"\xb7\x01\n" +
 	"\x0fChangesResponse\x126\n" +
 	"\achanges\x18\x01 \x03(\v2\x1c.skerry_go.gateway.v1.ChangeR\achanges\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x18\n" +
 	"\ainitial\x18\x03 \x01(\bR\ainitial\x12\x1c\n" +
-	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"\x8f\x01\n" +
+	"\tcontinues\x18\x04 \x01(\bR\tcontinues\x12\x1c\n" +
+	"\theartbeat\x18\x05 \x01(\bR\theartbeat\"\x8f\x01\n" +
 	"\vLockRequest\x12=\n" +
 	"\aacquire\x18\x01 \x01(\v2!.skerry_go.gateway.v1.AcquireLockH\x00R\aacquire\x12\x1a\n" +
 	"\aconfirm\x18\x02 \x01(\bH\x00R\aconfirm\x12\x1a\n" +
 	"\arelease\x18\x03 \x01(\bH\x00R\areleaseB\t\n" +
-	"\arequest\"\xd7\x01\n" +
+	"\arequest\"\x9d\x02\n" +
 	"\vAcquireLock\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x15\n" +
@@ -1598,11 +1658,14 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x0fwait_timeout_ms\x18\x05 \x01(\rR\rwaitTimeoutMs\x12\x1d\n" +
 	"\n" +
 	"value_json\x18\x06 \x01(\tR\tvalueJson\x12!\n" +
-	"\fresume_token\x18\a \x01(\x04R\vresumeToken\"F\n" +
+	"\fresume_token\x18\a \x01(\x04R\vresumeToken\x12!\n" +
+	"\fwill_confirm\x18\b \x01(\bR\vwillConfirm\x12!\n" +
+	"\fheartbeat_ms\x18\t \x01(\rR\vheartbeatMs\"d\n" +
 	"\fLockResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12 \n" +
 	"\fvalid_for_ms\x18\x02 \x01(\rR\n" +
-	"validForMs*y\n" +
+	"validForMs\x12\x1c\n" +
+	"\theartbeat\x18\x03 \x01(\bR\theartbeat*y\n" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x01\x12\x18\n" +

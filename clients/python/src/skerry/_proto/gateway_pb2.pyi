@@ -33,7 +33,7 @@ CONSISTENCY_FOLLOWER: Consistency
 CONSISTENCY_STALE: Consistency
 
 class AcquireLock(_message.Message):
-    __slots__ = ("keyspace", "name", "ttl_ms", "no_wait", "wait_timeout_ms", "value_json", "resume_token")
+    __slots__ = ("keyspace", "name", "ttl_ms", "no_wait", "wait_timeout_ms", "value_json", "resume_token", "will_confirm", "heartbeat_ms")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -41,6 +41,8 @@ class AcquireLock(_message.Message):
     WAIT_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     VALUE_JSON_FIELD_NUMBER: _ClassVar[int]
     RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    WILL_CONFIRM_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     name: bytes
     ttl_ms: int
@@ -48,7 +50,9 @@ class AcquireLock(_message.Message):
     wait_timeout_ms: int
     value_json: str
     resume_token: int
-    def __init__(self, keyspace: _Optional[str] = ..., name: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., no_wait: _Optional[bool] = ..., wait_timeout_ms: _Optional[int] = ..., value_json: _Optional[str] = ..., resume_token: _Optional[int] = ...) -> None: ...
+    will_confirm: bool
+    heartbeat_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., name: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., no_wait: _Optional[bool] = ..., wait_timeout_ms: _Optional[int] = ..., value_json: _Optional[str] = ..., resume_token: _Optional[int] = ..., will_confirm: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
 
 class Change(_message.Message):
     __slots__ = ("type", "key", "revision", "entry", "sort_key", "end_sort_key")
@@ -67,32 +71,36 @@ class Change(_message.Message):
     def __init__(self, type: _Optional[_Union[ChangeType, str]] = ..., key: _Optional[bytes] = ..., revision: _Optional[int] = ..., entry: _Optional[_Union[Entry, _Mapping]] = ..., sort_key: _Optional[bytes] = ..., end_sort_key: _Optional[bytes] = ...) -> None: ...
 
 class ChangesRequest(_message.Message):
-    __slots__ = ("keyspace", "range", "after", "snapshot", "transactions", "reserved_keys")
+    __slots__ = ("keyspace", "range", "after", "snapshot", "transactions", "reserved_keys", "heartbeat_ms")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     RANGE_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     RESERVED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     range: KeyRange
     after: str
     snapshot: bool
     transactions: bool
     reserved_keys: bool
-    def __init__(self, keyspace: _Optional[str] = ..., range: _Optional[_Union[KeyRange, _Mapping]] = ..., after: _Optional[str] = ..., snapshot: _Optional[bool] = ..., transactions: _Optional[bool] = ..., reserved_keys: _Optional[bool] = ...) -> None: ...
+    heartbeat_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., range: _Optional[_Union[KeyRange, _Mapping]] = ..., after: _Optional[str] = ..., snapshot: _Optional[bool] = ..., transactions: _Optional[bool] = ..., reserved_keys: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
 
 class ChangesResponse(_message.Message):
-    __slots__ = ("changes", "cursor", "initial", "continues")
+    __slots__ = ("changes", "cursor", "initial", "continues", "heartbeat")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     INITIAL_FIELD_NUMBER: _ClassVar[int]
     CONTINUES_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[Change]
     cursor: str
     initial: bool
     continues: bool
-    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., cursor: _Optional[str] = ..., initial: _Optional[bool] = ..., continues: _Optional[bool] = ...) -> None: ...
+    heartbeat: bool
+    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., cursor: _Optional[str] = ..., initial: _Optional[bool] = ..., continues: _Optional[bool] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
 
 class Check(_message.Message):
     __slots__ = ("key", "revision")
@@ -147,12 +155,14 @@ class LockRequest(_message.Message):
     def __init__(self, acquire: _Optional[_Union[AcquireLock, _Mapping]] = ..., confirm: _Optional[bool] = ..., release: _Optional[bool] = ...) -> None: ...
 
 class LockResponse(_message.Message):
-    __slots__ = ("token", "valid_for_ms")
+    __slots__ = ("token", "valid_for_ms", "heartbeat")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     token: int
     valid_for_ms: int
-    def __init__(self, token: _Optional[int] = ..., valid_for_ms: _Optional[int] = ...) -> None: ...
+    heartbeat: bool
+    def __init__(self, token: _Optional[int] = ..., valid_for_ms: _Optional[int] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
 
 class Mutation(_message.Message):
     __slots__ = ("key", "put", "delete", "increment", "touch", "tag", "ttl_ms", "keep_expiry")
@@ -213,24 +223,28 @@ class RangeResponse(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("keyspace", "keys", "range", "since_revision", "reserved_keys")
+    __slots__ = ("keyspace", "keys", "range", "since_revision", "reserved_keys", "heartbeat_ms")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     RANGE_FIELD_NUMBER: _ClassVar[int]
     SINCE_REVISION_FIELD_NUMBER: _ClassVar[int]
     RESERVED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     range: KeyRange
     since_revision: int
     reserved_keys: bool
-    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., range: _Optional[_Union[KeyRange, _Mapping]] = ..., since_revision: _Optional[int] = ..., reserved_keys: _Optional[bool] = ...) -> None: ...
+    heartbeat_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., range: _Optional[_Union[KeyRange, _Mapping]] = ..., since_revision: _Optional[int] = ..., reserved_keys: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
-    __slots__ = ("changes",)
+    __slots__ = ("changes", "heartbeat")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[Change]
-    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ...) -> None: ...
+    heartbeat: bool
+    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
 
 class WriteRequest(_message.Message):
     __slots__ = ("keyspace", "checks", "holding", "mutations", "idempotency_key", "reserved_keys")

@@ -165,7 +165,10 @@ export interface RangeRequest {
   reverse: boolean;
   /** If true, the entries have no values. */
   keysOnly: boolean;
-  /** The next_page_token of the previous page, or empty for the first page. */
+  /**
+   * The next_page_token of the previous page, or empty for the first page. To begin after a key of the caller's
+   * choice, pass that key in base64url without padding.
+   */
   pageToken: string;
   /** See GetRequest for the following two fields. */
   consistency: Consistency;
@@ -176,7 +179,7 @@ export interface RangeRequest {
 /** RangeResponse is one page. */
 export interface RangeResponse {
   entries: Entry[];
-  /** Empty on the last page. It is valid at every store, and is the last key in base64url without padding. */
+  /** Empty on the last page. It is opaque, and valid at every store for the same keyspace, range and direction. */
   nextPageToken: string;
 }
 
@@ -258,6 +261,8 @@ export interface WatchRequest {
   /** With a single key: only changes above this revision are delivered. */
   sinceRevision: number;
   reservedKeys: boolean;
+  /** If not 0, the interval of heartbeats in milliseconds. See Gateway. */
+  heartbeatMs: number;
 }
 
 /**
@@ -266,6 +271,8 @@ export interface WatchRequest {
  */
 export interface WatchResponse {
   changes: Change[];
+  /** True in a heartbeat, which does not end the initial state. */
+  heartbeat: boolean;
 }
 
 /** Change is an event of a watch or of the change feed. */
@@ -298,6 +305,8 @@ export interface ChangesRequest {
   /** If true, responses consist of whole transactions in revision order, and a cursor repeats no change. */
   transactions: boolean;
   reservedKeys: boolean;
+  /** If not 0, the interval of heartbeats in milliseconds. See Gateway. */
+  heartbeatMs: number;
 }
 
 /** ChangesResponse is a batch of the change feed. A batch above 3 MiB is divided into several responses. */
@@ -310,17 +319,23 @@ export interface ChangesResponse {
   initial: boolean;
   /** True if the next response belongs to the same batch. */
   continues: boolean;
+  /** True in a heartbeat, which belongs to no batch and has no cursor. */
+  heartbeat: boolean;
 }
 
 /**
  * LockRequest is a message of a lock's stream. The first one is `acquire`. The others follow the response to
  * it. Cancelling the stream releases the lock, unless it was ever confirmed or was resumed: it then expires
  * after its TTL, so that the holder can resume it. Closing only the sending side has no effect.
+ *
+ * The store renews a lock by itself only until the caller confirms or resumes it. From then on, only `confirm`
+ * renews it, so it expires within its TTL of the last confirmation, even if the stream stays open. Confirm at
+ * least four times per TTL.
  */
 export interface LockRequest {
   request:
     | { $case: 'acquire'; value: AcquireLock } //
-    /** Asks for a `valid_for_ms`. It must be true. */
+    /** Renews the lock if that is due, and asks for a `valid_for_ms`. It must be true. */
     | { $case: 'confirm'; value: boolean } //
     /** Releases the lock, and ends the stream with OK. It must be true. */
     | { $case: 'release'; value: boolean }
@@ -341,16 +356,23 @@ export interface AcquireLock {
   noWait: boolean;
   /** How long to wait for the lock. 0 means no limit. The deadline of the call also ends a lock that is held. */
   waitTimeoutMs: number;
-  /** JSON text that other clients can read through `kv.locks`, or empty. */
+  /** JSON text of up to 64 KiB that other clients can read through `kv.locks`, or empty. */
   valueJson: string;
   /**
    * Continues to hold the lock that has this token, after its stream broke. Pass the same ttl_ms as before. Resume
    * only a lock for which a confirmation has arrived, because the earlier store may otherwise still release it.
    */
   resumeToken: number;
+  /**
+   * If true, the store does not renew the lock by itself, even before the first `confirm`. Set it if the caller
+   * confirms: otherwise a caller that freezes behind a proxy while it waits gets the lock and keeps it.
+   */
+  willConfirm: boolean;
+  /** If not 0, the interval of heartbeats in milliseconds until the lock is acquired. See Gateway. */
+  heartbeatMs: number;
 }
 
-/** LockResponse is the response to `acquire` or to `confirm`. */
+/** LockResponse is the response to `acquire` or to `confirm`, or a heartbeat. */
 export interface LockResponse {
   /** The fencing token. Each holder of a lock has a higher one than all before it. */
   token: number;
@@ -359,6 +381,8 @@ export interface LockResponse {
    * request, even if the stream breaks. A holder that has no newer confirmation by then must stop its work.
    */
   validForMs: number;
+  /** True in a heartbeat, which has no token. None follows the response to `acquire`. */
+  heartbeat: boolean;
 }
 
 function createBaseEntry(): Entry {
@@ -2091,7 +2115,7 @@ export const MutationResult: MessageFns<MutationResult> = {
 };
 
 function createBaseWatchRequest(): WatchRequest {
-  return { keyspace: '', keys: [], range: undefined, sinceRevision: 0, reservedKeys: false };
+  return { keyspace: '', keys: [], range: undefined, sinceRevision: 0, reservedKeys: false, heartbeatMs: 0 };
 }
 
 export const WatchRequest: MessageFns<WatchRequest> = {
@@ -2110,6 +2134,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.reservedKeys !== false) {
       writer.uint32(40).bool(message.reservedKeys);
+    }
+    if (message.heartbeatMs !== 0) {
+      writer.uint32(48).uint32(message.heartbeatMs);
     }
     return writer;
   },
@@ -2167,6 +2194,14 @@ export const WatchRequest: MessageFns<WatchRequest> = {
             message.reservedKeys = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.heartbeatMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2190,18 +2225,22 @@ export const WatchRequest: MessageFns<WatchRequest> = {
       object.range !== undefined && object.range !== null ? KeyRange.fromPartial(object.range) : undefined;
     message.sinceRevision = object.sinceRevision ?? 0;
     message.reservedKeys = object.reservedKeys ?? false;
+    message.heartbeatMs = object.heartbeatMs ?? 0;
     return message;
   },
 };
 
 function createBaseWatchResponse(): WatchResponse {
-  return { changes: [] };
+  return { changes: [], heartbeat: false };
 }
 
 export const WatchResponse: MessageFns<WatchResponse> = {
   encode(message: WatchResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.changes) {
       Change.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.heartbeat !== false) {
+      writer.uint32(16).bool(message.heartbeat);
     }
     return writer;
   },
@@ -2227,6 +2266,14 @@ export const WatchResponse: MessageFns<WatchResponse> = {
             message.changes.push(Change.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.heartbeat = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2245,6 +2292,7 @@ export const WatchResponse: MessageFns<WatchResponse> = {
   fromPartial(object: DeepPartial<WatchResponse>): WatchResponse {
     const message = createBaseWatchResponse();
     message.changes = object.changes?.map((e) => Change.fromPartial(e)) || [];
+    message.heartbeat = object.heartbeat ?? false;
     return message;
   },
 };
@@ -2372,7 +2420,15 @@ export const Change: MessageFns<Change> = {
 };
 
 function createBaseChangesRequest(): ChangesRequest {
-  return { keyspace: '', range: undefined, after: '', snapshot: false, transactions: false, reservedKeys: false };
+  return {
+    keyspace: '',
+    range: undefined,
+    after: '',
+    snapshot: false,
+    transactions: false,
+    reservedKeys: false,
+    heartbeatMs: 0,
+  };
 }
 
 export const ChangesRequest: MessageFns<ChangesRequest> = {
@@ -2394,6 +2450,9 @@ export const ChangesRequest: MessageFns<ChangesRequest> = {
     }
     if (message.reservedKeys !== false) {
       writer.uint32(48).bool(message.reservedKeys);
+    }
+    if (message.heartbeatMs !== 0) {
+      writer.uint32(56).uint32(message.heartbeatMs);
     }
     return writer;
   },
@@ -2459,6 +2518,14 @@ export const ChangesRequest: MessageFns<ChangesRequest> = {
             message.reservedKeys = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.heartbeatMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2483,12 +2550,13 @@ export const ChangesRequest: MessageFns<ChangesRequest> = {
     message.snapshot = object.snapshot ?? false;
     message.transactions = object.transactions ?? false;
     message.reservedKeys = object.reservedKeys ?? false;
+    message.heartbeatMs = object.heartbeatMs ?? 0;
     return message;
   },
 };
 
 function createBaseChangesResponse(): ChangesResponse {
-  return { changes: [], cursor: '', initial: false, continues: false };
+  return { changes: [], cursor: '', initial: false, continues: false, heartbeat: false };
 }
 
 export const ChangesResponse: MessageFns<ChangesResponse> = {
@@ -2504,6 +2572,9 @@ export const ChangesResponse: MessageFns<ChangesResponse> = {
     }
     if (message.continues !== false) {
       writer.uint32(32).bool(message.continues);
+    }
+    if (message.heartbeat !== false) {
+      writer.uint32(40).bool(message.heartbeat);
     }
     return writer;
   },
@@ -2553,6 +2624,14 @@ export const ChangesResponse: MessageFns<ChangesResponse> = {
             message.continues = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.heartbeat = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2574,6 +2653,7 @@ export const ChangesResponse: MessageFns<ChangesResponse> = {
     message.cursor = object.cursor ?? '';
     message.initial = object.initial ?? false;
     message.continues = object.continues ?? false;
+    message.heartbeat = object.heartbeat ?? false;
     return message;
   },
 };
@@ -2685,6 +2765,8 @@ function createBaseAcquireLock(): AcquireLock {
     waitTimeoutMs: 0,
     valueJson: '',
     resumeToken: 0,
+    willConfirm: false,
+    heartbeatMs: 0,
   };
 }
 
@@ -2710,6 +2792,12 @@ export const AcquireLock: MessageFns<AcquireLock> = {
     }
     if (message.resumeToken !== 0) {
       writer.uint32(56).uint64(message.resumeToken);
+    }
+    if (message.willConfirm !== false) {
+      writer.uint32(64).bool(message.willConfirm);
+    }
+    if (message.heartbeatMs !== 0) {
+      writer.uint32(72).uint32(message.heartbeatMs);
     }
     return writer;
   },
@@ -2783,6 +2871,22 @@ export const AcquireLock: MessageFns<AcquireLock> = {
             message.resumeToken = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.willConfirm = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.heartbeatMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2807,12 +2911,14 @@ export const AcquireLock: MessageFns<AcquireLock> = {
     message.waitTimeoutMs = object.waitTimeoutMs ?? 0;
     message.valueJson = object.valueJson ?? '';
     message.resumeToken = object.resumeToken ?? 0;
+    message.willConfirm = object.willConfirm ?? false;
+    message.heartbeatMs = object.heartbeatMs ?? 0;
     return message;
   },
 };
 
 function createBaseLockResponse(): LockResponse {
-  return { token: 0, validForMs: 0 };
+  return { token: 0, validForMs: 0, heartbeat: false };
 }
 
 export const LockResponse: MessageFns<LockResponse> = {
@@ -2822,6 +2928,9 @@ export const LockResponse: MessageFns<LockResponse> = {
     }
     if (message.validForMs !== 0) {
       writer.uint32(16).uint32(message.validForMs);
+    }
+    if (message.heartbeat !== false) {
+      writer.uint32(24).bool(message.heartbeat);
     }
     return writer;
   },
@@ -2855,6 +2964,14 @@ export const LockResponse: MessageFns<LockResponse> = {
             message.validForMs = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.heartbeat = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2874,6 +2991,7 @@ export const LockResponse: MessageFns<LockResponse> = {
     const message = createBaseLockResponse();
     message.token = object.token ?? 0;
     message.validForMs = object.validForMs ?? 0;
+    message.heartbeat = object.heartbeat ?? false;
     return message;
   },
 };
@@ -2885,6 +3003,12 @@ export const LockResponse: MessageFns<LockResponse> = {
  * An empty `keyspace` selects `default`. To authenticate with a token, send the metadata
  * `authorization: Bearer TOKEN`. A unary call without a deadline times out after 10 seconds.
  *
+ * An address can be reused by a store of another cluster. To be safe from that, send the metadata
+ * `skerry-cluster-id` with the id of the cluster in decimal. A store of another cluster then applies and reveals
+ * nothing, and fails the call with FAILED_PRECONDITION and the reason CLUSTER_MISMATCH. Retry at another store.
+ * The headers of a response have the same metadata, with the id of the store's cluster. Stores of release 0.3.0
+ * and earlier neither check nor send it.
+ *
  * Keys are bytes, and a string key of Skerry's clients is its UTF-8. Keys that begin with a byte from 0xfa to
  * 0xff are reserved for locks, queues and idempotency records. Unless a request sets `reserved_keys`, writes
  * to them are rejected and ranges omit them.
@@ -2893,6 +3017,23 @@ export const LockResponse: MessageFns<LockResponse> = {
  * Skerry's error code, such as SERVER_BUSY. Its metadata has `retryable` and `may_be_applied`, which are `true`
  * or `false`, and the details of the error, such as `reason`, `field` and `limit`. A write that fails without
  * an ErrorInfo may have been applied.
+ *
+ * A request can have 96 MiB, which fits the largest atomic write. A larger one fails with RESOURCE_EXHAUSTED and
+ * no ErrorInfo. Stores of release 0.3.0 and earlier accept 64 MiB.
+ *
+ * A store ends a stream with a retryable error if the caller should continue at another store:
+ *   - UNAVAILABLE if the store is stopping, or has been cut off from the cluster for 5 seconds.
+ *   - RESOURCE_EXHAUSTED with the reason SERVER_BUSY and `limit: stream_memory` if the streams of the store hold
+ *     too much memory, and this one has waited longest for its caller to read.
+ * A store that is frozen or unreachable cannot do that, and a proxy may answer pings in its place. To detect it,
+ * set `heartbeat_ms` in the request:
+ *   - The first response is a heartbeat. Afterwards, the store sends one whenever it has sent nothing for
+ *     `heartbeat_ms`. A heartbeat has no other field, and says nothing about the progress of a watch or feed.
+ *   - The interval is at least 100 ms; a lower one is raised. The clients use 1,000.
+ *   - Leave a store from which nothing has arrived for several intervals while the caller was reading. A heartbeat
+ *     waits behind earlier responses on the connection, so a large response on a slow link delays it.
+ *   - Stores of release 0.3.0 and earlier ignore the field. Their first response is not a heartbeat, and a waiter
+ *     for a lock gets none until it holds the lock.
  */
 export type GatewayService = typeof GatewayService;
 export const GatewayService = {
@@ -2977,8 +3118,8 @@ export const GatewayService = {
     responseDeserialize: (value: Buffer): ChangesResponse => ChangesResponse.decode(value),
   },
   /**
-   * Lock acquires a lock and holds it while the stream is open. If the lock is lost, the stream fails with
-   * ABORTED and the metadata `reason: LOCK_LOST`.
+   * Lock acquires a lock and holds it while the stream is open, or while the caller confirms it. If the lock is
+   * lost, the stream fails with ABORTED and the metadata `reason: LOCK_LOST`.
    */
   lock: {
     path: '/skerry.gateway.v1.Gateway/Lock' as const,
@@ -3009,8 +3150,8 @@ export interface GatewayServer extends UntypedServiceImplementation {
   /** Changes delivers every change of a range at least once. The keyspace must keep a history. */
   changes: handleServerStreamingCall<ChangesRequest, ChangesResponse>;
   /**
-   * Lock acquires a lock and holds it while the stream is open. If the lock is lost, the stream fails with
-   * ABORTED and the metadata `reason: LOCK_LOST`.
+   * Lock acquires a lock and holds it while the stream is open, or while the caller confirms it. If the lock is
+   * lost, the stream fails with ABORTED and the metadata `reason: LOCK_LOST`.
    */
   lock: handleBidiStreamingCall<LockRequest, LockResponse>;
 }
