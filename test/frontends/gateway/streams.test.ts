@@ -54,7 +54,7 @@ for (const keyspace of ['default', 'hashed']) {
     await own.lock('before');
     const watch = first.watch({ keyspace, range: {} });
     t.strictSame(await take(watch, 1), ['PUT a 1']);
-    t.strictSame(await watch.next(), { changes: [] });
+    t.strictSame(await watch.next(), { changes: [], heartbeat: false });
     const feed = first.changes({ keyspace, snapshot: true, transactions: true });
     t.strictSame(await take(feed, 1), ['PUT a 1']);
     let batch = await feed.next();
