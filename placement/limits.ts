@@ -274,8 +274,6 @@ export const generationCheckDelayMs = 100;
 /** Maximum stores of other clusters that are listed, and for how many milliseconds after their last call. */
 export const foreignStoresMax = 64;
 export const foreignStoreRetentionMs = 60_000;
-/** How long a store's change of address waits for a response from its old address, which is usually dead. */
-export const duplicateCheckMs = 500;
 
 /** Maximum placement members: five, plus one during a replacement. */
 export const membersMax = 6;

@@ -17,8 +17,9 @@ import { MetadataService } from '../src/net/gen/skerry/v1/metadata.js';
 import { RecoverService } from '../src/net/gen/skerry/v1/recover.js';
 import { PlacementService } from '../src/net/gen/skerry/v1/placement.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
+import { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
-import { openRaftLog } from '../src/consensus/log/raft_log.js';
+import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
 import type { Dial } from '../src/net/rpc/channel.js';
 import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
@@ -26,7 +27,7 @@ import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc
 import { withPort } from '../src/net/transport/port/host_port.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { auditTo } from './audit_log.js';
-import { introduce, type Introduction, MemberDirectories } from './group/member_directories.js';
+import { copiedMemberError, introduce, type Introduction, MemberDirectories } from './group/member_directories.js';
 import type { MemberDirectory, MemberIdentity } from './group/member_directory.js';
 import {
   MemberDirectoryError,
@@ -85,6 +86,8 @@ export class PlacementServer {
   readonly #options: PlacementServerOptions;
   #member: PlacementMember | null = null;
   #engine: Engine | null = null;
+  #log: RaftLog | null = null;
+  #lineage: LineageTracker | null = null;
   #grpc: GrpcServer | null = null;
   #metrics: SocketServer | null = null;
   #dashboard: SocketServer | null = null;
@@ -160,10 +163,9 @@ export class PlacementServer {
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     if (readLostRows(directory.enginePath) !== null) throw lostRowsError(config.dataDir, memberId);
     const disk = new NodeDisk();
-    const logOptions = { disk, directory: directory.logPath, runtime, logger, onFatal: fatal };
-    const log = await openRaftLog({ ...logOptions, segmentBytes: logSegmentBytes });
+    const { log, lineage } = await this.#openLog(disk, directory.logPath, memberId);
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
-    const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs() };
+    const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), lineage };
     const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };
     const transport = new TcpTransport(about, this.#tls?.dialling('placement'));
     const member = await PlacementMember.open({
@@ -180,6 +182,7 @@ export class PlacementServer {
       settings: buildLeaderSettings(config, runtime),
       connections: this.#connections,
       log,
+      lineage,
       engine: this.#engine,
       dialStore: dialGrpc(runtime, this.#tls?.dialling('store')),
       transport,
@@ -226,10 +229,20 @@ export class PlacementServer {
     await this.#introduceToGroup(member);
   }
 
+  async #openLog(disk: NodeDisk, directory: string, memberId: number) {
+    const { config, logger, fatal } = this.#options;
+    const common = { disk, directory, runtime: this.#runtime, logger };
+    const log = (this.#log = await openRaftLog({ ...common, segmentBytes: logSegmentBytes, onFatal: fatal }));
+    const copyError = (evidence: string): Error => copiedMemberError(memberId, evidence);
+    const { acceptRestore } = config;
+    const lineage = (this.#lineage = await LineageTracker.open({ ...common, log, acceptRestore, copyError, fatal }));
+    return { log, lineage };
+  }
+
   /** Registers this member's data directory with the other members, and starts voting once enough know it. */
   async #introduceToGroup(member: PlacementMember): Promise<void> {
     const { logger, fatal } = this.#options;
-    const { memberId, members, transportId, directories } = member.options;
+    const { memberId, members, transportId, directories, lineage } = member.options;
     const others = otherMemberIds(members, memberId);
     const send: Introduction['sendIntroduction'] = (id, request) =>
       this.#connections.unary(id, MembersService.meet, request, introductionMs);
@@ -259,6 +272,7 @@ export class PlacementServer {
       memberId,
       transportId,
       directories,
+      lineage,
       lastIndex,
       others,
       sendIntroduction: send,
@@ -361,6 +375,8 @@ export class PlacementServer {
     const dashboard = this.#dashboard;
     const member = this.#member;
     const engine = this.#engine;
+    const log = this.#log;
+    const lineage = this.#lineage;
     const lock = this.#lock;
     this.#lock = null;
     this.#grpc = null;
@@ -368,9 +384,12 @@ export class PlacementServer {
     this.#dashboard = null;
     this.#member = null;
     this.#engine = null;
+    this.#log = null;
+    this.#lineage = null;
     grpc?.setServing(false);
     // Close the streams first, so that the gRPC server does not wait for them.
-    await member?.close();
+    await (member ?? log)?.close();
+    await lineage?.close();
     this.#connections.close();
     await grpc?.close();
     await metrics?.close();

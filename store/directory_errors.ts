@@ -2,3 +2,11 @@
 export class StoreDirectoryError extends Error {
   override readonly name = 'StoreDirectoryError';
 }
+
+export function copiedStoreError(path: string, storeId: number, evidence: string): StoreDirectoryError {
+  return new StoreDirectoryError(
+    `data directory ${path} is an old copy or a clone of that of store ${storeId}: ${evidence}, so using it could ` +
+      'lose acknowledged writes. Put the latest directory back, or start with an empty one to join as a new store. ' +
+      'If all machines were restored together, start each with --accept-restore NAME (docs/recovery.md)',
+  );
+}

@@ -239,6 +239,8 @@ export const foreignPlacementLogMs = 60_000;
 export const placementDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 /** The delay before a store retries registering an address that another store holds, in milliseconds. */
 export const addressTakenRetryMs = 5_000;
+/** How long a starting store waits for placement to check its directory. It then starts regardless. */
+export const directoryCheckMs = 2_000;
 /** How long shard changes are batched before they are reported, in milliseconds. */
 export const reportDelayMs = 50;
 /** The same delay after an election, when clients wait to learn the new leader from placement. */

@@ -1,6 +1,7 @@
 import type { LostRows } from '../src/storage/rocksdb/rebuild.js';
 import type { MultiRaftConfig } from '../src/consensus/host/host_context.js';
 import type { MultiRaftOptionsInput } from '../src/consensus/host/options.js';
+import type { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
 import type { RaftLog } from '../src/consensus/log/raft_log.js';
 import type { LoopLag } from './event_loop_lag.js';
 import type { PlacementCalls, PlacementConnector } from './placement/placement_calls.js';
@@ -19,6 +20,7 @@ export interface StoreParts extends Pick<
   readonly storeId: number;
   readonly incarnation: number;
   readonly raftLog: RaftLog;
+  readonly lineage: LineageTracker;
   readonly connector: PlacementConnector;
   readonly members: PlacementCalls;
   readonly registration: Pick<Registration, 'address' | 'recorded'>;

@@ -6,6 +6,7 @@ import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
+import { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
@@ -19,7 +20,7 @@ import { PortListener } from '../src/net/transport/port/port_listener.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
-import { StoreDirectoryError } from './directory_errors.js';
+import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
@@ -46,7 +47,7 @@ type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'f
  * The store as a server process. Every start runs crash recovery, and there is no separate clean-start path.
  *
  *      data directory ─▶ port ─▶ identity (registered, the first time) ─▶ engine
- *        ─▶ Raft log ─▶ replicas ─▶ serve ─▶ peers ─▶ placement ─▶ metrics
+ *        ─▶ Raft log ─▶ replicas ─▶ serve ─▶ lineage (checked by placement) ─▶ peers ─▶ metrics
  *
  * The port is opened before registration, so a store that cannot bind its address never takes that address
  * from the store that is listening on it.
@@ -65,6 +66,7 @@ export class StoreServer {
   #directory: StoreDirectory | null = null;
   #engine: Engine | null = null;
   #raftLog: RaftLog | null = null;
+  #lineage: LineageTracker | null = null;
   #grpc: GrpcServer | null = null;
   #clients: ClientStreams | null = null;
   #metrics: SocketServer | null = null;
@@ -109,8 +111,8 @@ export class StoreServer {
   }
 
   /**
-   * Resolves when the store is serving. The first start waits indefinitely for placement. Later starts do not
-   * need placement.
+   * Resolves when the store is serving. The first start waits indefinitely for placement. Later starts wait
+   * only briefly.
    * @throws StoreDirectoryError, BindError, PlacementRejection, EngineError
    */
   async start(): Promise<void> {
@@ -170,7 +172,8 @@ export class StoreServer {
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
-    const ids = { hostId: storeId, clusterId, incarnation, raftTiming: resolveRaftTiming(config.raft) };
+    const lineage = await this.#openLineage(directory, disk, this.#raftLog);
+    const ids = { hostId: storeId, clusterId, incarnation, lineage, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'));
     const store = (this.#store = await Store.open({
@@ -182,6 +185,7 @@ export class StoreServer {
       disk,
       engine: this.#engine,
       raftLog: this.#raftLog,
+      lineage,
       transport,
       connector: this.#connector,
       members: this.#members,
@@ -212,14 +216,32 @@ export class StoreServer {
     let registry: Registry | null = null;
     const services = this.#createServices(store, () => registry);
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger, isServing: false });
+    await this.#registration.announce(lineage);
+    this.#checkOpen();
     await store.start();
     this.#grpc.setServing(true);
-    this.#registration.reportAddress();
     await this.#startFrontends(store, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
     registry = storeMetrics(store, this.#raftLog, transport);
     this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
+  }
+
+  async #openLineage(directory: StoreDirectory, disk: NodeDisk, log: RaftLog): Promise<LineageTracker> {
+    const { config, logger, fatal } = this.#options;
+    this.#lineage = await LineageTracker.open({
+      disk,
+      directory: directory.raftLogPath,
+      runtime: this.#runtime,
+      logger,
+      log,
+      acceptRestore: config.acceptRestore,
+      copyError: (evidence) => copiedStoreError(directory.path, directory.identity.storeId, evidence),
+      fatal,
+    });
+    if (this.#closing !== null) await this.#lineage.close();
+    this.#checkOpen();
+    return this.#lineage;
   }
 
   #createServices(store: Store, registry: () => Registry | null): GrpcService[] {
@@ -301,6 +323,7 @@ export class StoreServer {
     const store = this.#store;
     await store?.leave();
     await (store ?? this.#raftLog)?.close();
+    await this.#lineage?.close();
     this.#clients?.close();
     await (this.#grpc ?? this.#port)?.close();
     await this.#metrics?.close();

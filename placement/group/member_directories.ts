@@ -1,3 +1,4 @@
+import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import {
@@ -38,8 +39,8 @@ import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from '
  * groups.
  *
  * A directory that already participates also introduces itself at every start, but does not wait for a
- * majority. The leader rejects it if it lacks an entry that it had acknowledged, because it is then an old
- * copy. Only the leader that received the acknowledgement can detect this.
+ * majority. The responses say what the others remember of it, which exposes an old copy before it connects
+ * to a member that knows less (src/model/lineage.ts).
  */
 export class MemberDirectories {
   /** True once a store that already belongs to a cluster has called this member. */
@@ -130,10 +131,11 @@ export interface Introduced {
   /** The cluster id that the members use among themselves. */
   readonly transportId: number;
   readonly directories: MemberDirectories;
+  readonly lineage: Pick<LineageTracker, 'peers' | 'check' | 'throwIfRefused'>;
 }
 
 export interface Introduction extends Introduced {
-  /** Index of the last entry in its log. */
+  /** Index of the last entry in its log. Only members of earlier releases check it. */
   readonly lastIndex: number;
   /** The ids of all other members. */
   readonly others: readonly number[];
@@ -151,11 +153,12 @@ export interface Introduction extends Introduced {
  * Introduces a data directory to all other members, without retrying. Returns true if the directory may now
  * participate.
  * @throws MemberDirectoryError if another member knows a different directory for this member's id, or knows
- * that this directory has lost entries
+ * that this directory is a copy
  */
 export async function introduce(introduction: Introduction): Promise<boolean> {
   const { others, directories } = introduction;
   const found = (await Promise.all(others.map((id) => introduceTo(introduction, id)))).filter((a) => a !== null);
+  await introduction.lineage.throwIfRefused();
   if (directories.takesPart) return true;
   const fromGroup = found.filter((response) => response !== 'unknownMember');
   if (fromGroup.length < found.length) return false;
@@ -184,7 +187,7 @@ function mayFormGroup(introduction: Introduction, responses: readonly MembersMee
 
 /** Returns null if the member does not respond, or has an unexpected id or directory. */
 async function introduceTo(
-  { memberId, transportId, directories, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
+  { memberId, transportId, directories, lineage, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
   otherId: number,
 ): Promise<MembersMeetResponse | 'unknownMember' | null> {
   const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
@@ -196,26 +199,21 @@ async function introduceTo(
     return 'unknownMember';
   }
   if (response.error !== undefined || response.memberId !== otherId) return null;
+  lineage.check(response.witnessed, `placement member ${otherId}`);
   const first = await directories.recordDirectory(otherId, response.directoryId);
   return first.directoryId === response.directoryId ? response : null;
 }
 
-/**
- * Handles an introduction. `acknowledged` is the last committed entry that the caller is known to have
- * acknowledged. A response with `memberId` 0 means that this member belongs to a different group.
- */
+/** Handles an introduction. A response with `memberId` 0 means that this member is in another group. */
 export async function handleIntroduction(
-  { memberId, transportId, directories }: Introduced,
+  { memberId, transportId, directories, lineage }: Introduced,
   request: MembersMeetRequest,
-  acknowledged: number,
 ): Promise<MembersMeetResponse> {
   const { directoryId, takesPart } = directories;
   const empty = MembersMeetResponse.create();
   if (request.transportId !== transportId) return empty;
   const first = await directories.recordDirectory(request.memberId, request.directoryId);
-  const isOther = first.directoryId !== request.directoryId;
-  if (isOther || acknowledged > request.lastIndex)
-    return { ...empty, error: directoryMismatchError(request.memberId, isOther) };
+  if (first.directoryId !== request.directoryId) return { ...empty, error: directoryMismatchError(request.memberId) };
   return {
     error: undefined,
     memberId,
@@ -225,19 +223,27 @@ export async function handleIntroduction(
     firstDirectories: [...directories.firstDirectories],
     // The stores that call a participating member are normally those of its own cluster.
     storeHasCalled: directories.storeHasCalled && !takesPart,
+    witnessed: lineage.peers.recall(request.memberId),
   };
 }
 
-function directoryMismatchError(memberId: number, isOther: boolean): TypedError {
-  const what = isOther
-    ? `placement member ${memberId} has already run with a different data directory`
-    : `the data directory of placement member ${memberId} is an old copy`;
-  const remedy =
-    `run skerry placement member remove ${memberId}, ` +
-    'then member add HOST:PORT, and start it with --join and an empty directory';
+function describeReplacement(memberId: number): string {
+  const steps = 'then member add HOST:PORT, and start it with --join and an empty directory';
+  return `Restore the latest directory, or replace the member: run skerry placement member remove ${memberId}, ${steps}`;
+}
+
+function directoryMismatchError(memberId: number): TypedError {
   return failedPrecondition(
-    isOther ? 'DIRECTORY_MISMATCH' : 'DIRECTORY_RESTORED',
-    `${what}; starting with this directory could lose acknowledged writes. ` +
-      `Restore the latest directory, or replace the member: ${remedy}`,
+    'DIRECTORY_MISMATCH',
+    `placement member ${memberId} has already run with a different data directory; ` +
+      `starting with this directory could lose acknowledged writes. ${describeReplacement(memberId)}`,
+  );
+}
+
+export function copiedMemberError(memberId: number, evidence: string): MemberDirectoryError {
+  return new MemberDirectoryError(
+    `the data directory of placement member ${memberId} is an old copy or a clone: ${evidence}, so using it could ` +
+      `lose acknowledged writes. If the original still runs, delete this directory. ${describeReplacement(memberId)}. ` +
+      'If all machines were restored together, start each with --accept-restore NAME (docs/recovery.md)',
   );
 }

@@ -10,6 +10,7 @@ import type { MemberAddress, MemberList } from '../../src/net/gen/skerry/v1/memb
 import type { Group, GroupStatus } from '../../src/consensus/host/host.js';
 import { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import type { MultiRaftOptionsInput } from '../../src/consensus/host/options.js';
+import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
 import type { RaftLog } from '../../src/consensus/log/raft_log.js';
 import type { ConfState } from '../../src/consensus/raft/message.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
@@ -67,6 +68,7 @@ export interface PlacementMemberOptions {
   readonly connections: MemberConnections;
   readonly dialStore: Dial;
   readonly log: RaftLog;
+  readonly lineage: LineageTracker;
   readonly engine: Engine;
   readonly transport: StreamTransport;
   readonly disk: Disk;

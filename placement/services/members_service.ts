@@ -61,10 +61,7 @@ export function membersService(member: PlacementMember): MembersServer {
         );
         if (conflict !== null) rejectPrecondition('VERSION_UNSUPPORTED', conflict);
       }
-      const { progress, commit } = member.groupStatus();
-      const match = progress.find((p) => p.replicaId === request.memberId)?.match ?? 0;
-      // Only committed entries count, because Raft may legitimately have truncated the others.
-      return handleIntroduction(member.options, request, Math.min(match, commit));
+      return handleIntroduction(member.options, request);
     }),
   };
 }

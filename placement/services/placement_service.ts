@@ -1,6 +1,7 @@
 import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
+import { currentRunId } from '../../src/model/lineage.js';
 import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import {
   keyspaceNotFound,
@@ -33,10 +34,10 @@ import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGe
 import { isBeingRestored } from '../view/backup_reports.js';
 import {
   checkGeneration,
-  checkNotDuplicated,
   checkOwner,
   checkRegistration,
   findForeignStoreError,
+  findLineageError,
   findStoreError,
   findTimingError,
   findVersionError,
@@ -79,7 +80,10 @@ export function placementService(member: PlacementMember): PlacementServer {
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
       checkGeneration(member, request);
       checkRegistration(request);
-      await checkNotDuplicated(member, work, request);
+      // The proposal rejects an unknown store or another directory, whose lineage must not be recorded.
+      const isKnown = member.state.stores.get(request.storeId)?.directoryId === request.directoryId;
+      const refusal = isKnown ? findLineageError(member, work, request) : null;
+      if (refusal !== null) return { storeId: 0, clusterId: 0, ...refusal };
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
       const error = findVersionError(member, storeId, request) ?? findTimingError(member, work, storeId, raftTiming);
@@ -255,6 +259,7 @@ function storeSession(
   call: ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>,
 ): void {
   let session: StoreSession | null = null;
+  let runId = 0;
   let ended = false;
   const end = (last: StoreSessionResponse | null): void => {
     session?.close();
@@ -283,6 +288,12 @@ function storeSession(
         end(closingFrame(rejection));
         return;
       }
+      const refusal = findLineageError(member, work, frame);
+      if (refusal !== null) {
+        end({ ...closingFrame(refusal.error), ...refusal });
+        return;
+      }
+      if (frame.lineage !== undefined) runId = currentRunId(frame.lineage);
       session = work.openSession(frame.storeId, {
         write: (response) => !call.destroyed && call.write(response),
         end: () => end(null),
@@ -291,6 +302,7 @@ function storeSession(
       work.sessionReady(frame.storeId, new Set(frame.held.map((h) => h.shardId)));
       return;
     }
+    member.options.lineage.stores.advance(session.storeId, runId, frame.logSequence ?? 0);
     work.frame(session, frame);
   });
   call.on('drain', () => session?.drained());

@@ -4,12 +4,11 @@ import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js'
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
-import { PlacementRecoveryService } from '../../src/net/gen/skerry/v1/placement_recovery.js';
+import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
 import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_port.js';
-import { addressBytesMax, duplicateCheckMs, labelBytesMax, labelsPerStoreMax } from '../limits.js';
+import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { callOnce } from '../members/member_connections.js';
 import { storeRemoved } from '../state/store_table.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { findGenerationError } from './call_guard.js';
@@ -34,26 +33,21 @@ export function checkRegistration(request: RegisterStoreRequest): void {
 }
 
 /**
- * Rejects a store that changes its address while another process with the same directory id runs at the old
- * one. Only that process's response is proof, because the session of a crashed store can outlive it.
+ * Checks the lineage of a store's data directory, and records it (src/model/lineage.ts). The store needs the
+ * `witnessed` lineage of a rejection to confirm that its directory is a copy.
  */
-export async function checkNotDuplicated(
+export function findLineageError(
   member: PlacementMember,
-  work: LeaderWork,
-  { storeId, address, directoryId }: RegisterStoreRequest,
-): Promise<void> {
-  const recorded = member.state.stores.get(storeId)?.address ?? '';
-  if (recorded === '' || recorded === address) return;
-  const channel = member.options.dialStore(recorded);
-  const method = PlacementRecoveryService.describeStore;
-  const other = (await callOnce(channel, method, { withCatalog: false }, duplicateCheckMs))?.store;
-  if (member.leading !== work) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
-  // The old address may now lead to another store, or still to the caller itself.
-  if (other?.directoryId !== directoryId || other.address === address) return;
-  const message =
-    `store ${storeId} is already running at ${other.address}, so one of the two data directories is a copy: ` +
-    'stop the process on the copy, and start it with an empty directory';
-  rejectPrecondition('DIRECTORY_DUPLICATED', message, [storeId]);
+  { sessions }: LeaderWork,
+  { storeId, lineage }: Pick<RegisterStoreRequest, 'storeId' | 'lineage'>,
+): { readonly error: TypedError; readonly witnessed?: Lineage | undefined } | null {
+  if (lineage === undefined) return null;
+  const witness = member.options.lineage.stores;
+  const admission = witness.admit(storeId, lineage, sessions.has(storeId));
+  if (admission === 'admitted') return null;
+  if (admission === 'deferred') return { error: placementUnavailable('') };
+  const message = `store ${storeId} has run with another copy of its data directory`;
+  return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]), witnessed: witness.recall(storeId) };
 }
 
 /** A store may register any address, unless another connected store already advertises it. */

@@ -10,7 +10,7 @@ import { TlsFiles, TlsFilesError, type TlsSources, tlsVersions } from '../net/tl
 import { parseHostPort } from '../net/transport/port/host_port.js';
 import type { ServerTls } from '../net/transport/port/tls_acceptor.js';
 
-/** The security and logging settings that all servers share. */
+/** The security, restore and logging settings that all servers share. */
 export const serverSettings = {
   tls: z
     .object({
@@ -40,6 +40,11 @@ export const serverSettings = {
     .boolean()
     .default(false)
     .describe('allow non-loopback addresses without TLS; anyone who can reach a port then has full access'),
+  acceptRestore: z
+    .string()
+    .min(1, 'must not be empty')
+    .optional()
+    .describe('name of a restore of all machines; the data directory is accepted once although it is an old copy'),
   logLevel: z
     .enum(['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'])
     .default('info')

@@ -40,6 +40,7 @@ interface PlacementSessionOptions extends Pick<
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
+  readonly lineage: Pick<StoreParts['lineage'], 'present' | 'check' | 'sequence'>;
   readonly catalog: Pick<StoredCatalog, 'update'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
@@ -152,7 +153,7 @@ export class PlacementSession {
     reports.reset();
     activity.resend();
     audit.resend();
-    this.#send({ store: this.#options.storeReport(), held: reports.held() });
+    this.#send({ store: this.#options.storeReport(), held: reports.held(), lineage: this.#options.lineage.present() });
     this.#flush();
   }
 
@@ -168,8 +169,9 @@ export class PlacementSession {
   }
 
   #receive(address: string, response: StoreSessionResponse): void {
-    const { members, addresses, access, fatal } = this.#options;
+    const { members, addresses, access, lineage, fatal } = this.#options;
     if (response.error !== undefined) {
+      lineage.check(response.witnessed, 'placement');
       this.#onRejected(address, response.error);
       return;
     }
@@ -263,13 +265,14 @@ export class PlacementSession {
   }
 
   #send(part: Partial<StoreSessionRequest>): void {
-    const { clusterId, storeId, members } = this.#options;
+    const { clusterId, storeId, members, lineage } = this.#options;
     this.#connection?.write({
       ...StoreSessionRequest.create(),
       ...part,
       clusterId,
       storeId,
       generation: members.generation,
+      logSequence: lineage.sequence,
     });
   }
 }

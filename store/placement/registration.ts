@@ -5,11 +5,13 @@ import {
   versionConflict,
 } from '../../src/model/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
-import { type Runtime, sleep, type TimerHandle } from '../../src/base/runtime.js';
+import { type Runtime, sleep, type TimerHandle, within } from '../../src/base/runtime.js';
 import { errorMessage } from '../../src/base/thrown.js';
+import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/net/gen/skerry/v1/placement.js';
-import { addressTakenRetryMs } from '../limits.js';
+import { addressTakenRetryMs, directoryCheckMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
 
 /** Transient errors from a member that is slow, busy or not the leader. Every request is safe to retry. */
@@ -49,7 +51,8 @@ interface RegistrationOptions {
  * Keeps this store's record at placement up to date.
  *
  * - On its first start, the store waits for placement to assign its ids.
- * - On later starts it reports its address in the background, and again whenever placement has a different
+ * - On every start it presents the lineage of its data directory, and waits briefly for the response.
+ * - It keeps reporting its address in the background, and does so again whenever placement has a different
  *   one. An unresponsive store loses its address if another store registers with it.
  */
 export class Registration {
@@ -57,6 +60,9 @@ export class Registration {
   #reporting = false;
   #stopped = false;
   #retry: TimerHandle | null = null;
+  #lineage: LineageTracker | null = null;
+  /** Ends the wait of announce(). */
+  #endWait: () => void = () => undefined;
 
   constructor(options: RegistrationOptions) {
     this.#options = options;
@@ -80,14 +86,29 @@ export class Registration {
     return { clusterId, storeId, clusterVersion };
   }
 
+  /**
+   * Reports this store's address and lineage before the store contacts its peers, which may know less about
+   * its directory than placement. Resolves when placement has responded, is unreachable or takes too long.
+   * @throws the error of the lineage tracker if the directory is a copy
+   */
+  async announce(lineage: LineageTracker): Promise<void> {
+    this.#lineage = lineage;
+    const responded = new Promise<void>((resolve) => (this.#endWait = resolve));
+    this.reportAddress();
+    await within(this.#options.runtime, directoryCheckMs, responded);
+    await lineage.throwIfRefused();
+  }
+
   /** Reports this store's address to placement, unless a report is in flight. */
   reportAddress(): void {
     if (this.#reporting || this.#stopped) return;
     this.#reporting = true;
-    this.#register({}).then(
-      () => (this.#reporting = false),
-      (error: unknown) => this.#failed(error),
-    );
+    void this.#register({})
+      .then(
+        () => (this.#reporting = false),
+        (error: unknown) => this.#failed(error),
+      )
+      .finally(this.#endWait);
   }
 
   /** Called with the address that placement has on record for this store. */
@@ -98,6 +119,7 @@ export class Registration {
   stop(): void {
     this.#stopped = true;
     this.#retry?.cancel();
+    this.#endWait();
   }
 
   #failed(error: unknown): void {
@@ -119,17 +141,19 @@ export class Registration {
 
   #register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
     const { connector, store, members } = this.#options;
-    return this.#callPlacement((member) =>
-      connector.registerStore(member, { ...store(), ...change, supportedVersions, generation: members.generation }),
-    );
+    return this.#callPlacement((member) => {
+      const current = { supportedVersions, generation: members.generation, lineage: this.#lineage?.present() };
+      return connector.registerStore(member, { ...store(), ...change, ...current });
+    });
   }
 
   /** Asks one member after another until one responds. @throws PlacementRejection */
-  async #callPlacement<T extends { readonly error: TypedError | undefined }>(
+  async #callPlacement<T extends { readonly error: TypedError | undefined; readonly witnessed?: Lineage | undefined }>(
     call: (address: string) => Promise<T>,
   ): Promise<T> {
     const { runtime, logger, members } = this.#options;
     let next = members.current;
+    const unreachable = new Set<string>();
     for (let warned = false; ; warned = true) {
       const address = next;
       let problem: string;
@@ -141,7 +165,10 @@ export class Registration {
           return response;
         }
         const { detail, message } = response.error;
-        const isTransient = detail !== undefined && transientErrors.has(detail.$case);
+        const { witnessed } = response;
+        // The tracker ends the process if the directory is a copy. Otherwise placement may yet accept it.
+        if (witnessed !== undefined && this.#lineage?.check(witnessed, 'placement') === false) this.#endWait();
+        const isTransient = witnessed !== undefined || (detail !== undefined && transientErrors.has(detail.$case));
         // A new store has no data to keep serving, and starts over with the cluster that it was configured
         // for.
         const maySkip = this.#reporting || !members.isConfigured(address);
@@ -152,6 +179,7 @@ export class Registration {
       } catch (error) {
         if (error instanceof PlacementRejection) throw error;
         problem = errorMessage(error);
+        if (unreachable.add(address).size >= members.addresses.length) this.#endWait();
       }
       const pauseMs = members.recordFailure(address, leader);
       // Choose now, because other calls may rotate back to the failed member during the pause.

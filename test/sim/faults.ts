@@ -5,6 +5,7 @@ import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
 import { isMerge } from '../../placement/operators/operator.js';
 import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
+import { DirectoryCopies } from './directory_copies.js';
 import { flipBit } from './flip_bit.js';
 import { mayLoseOne } from './data_loss_guard.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
@@ -18,6 +19,7 @@ const lateKeyspacesMax = 2;
 /** Injects faults and administrative changes. Each step makes one random draw per kind. */
 export class Faults {
   readonly counts = new Map<FaultName, number>();
+  readonly copies: DirectoryCopies;
   readonly #cluster: SimCluster;
   readonly #plan: Plan;
   readonly #workload: Workload;
@@ -53,6 +55,7 @@ export class Faults {
     this.#sleepPrng = new Prng(plan.sleepSeed);
     this.#lossPrng = new Prng(plan.lossSeed);
     this.#clockPrng = new Prng(plan.clockSeed);
+    this.copies = new DirectoryCopies(cluster, plan);
     this.#placement = new PlacementChanges(cluster, plan.placementSeed);
   }
 
@@ -87,6 +90,7 @@ export class Faults {
     if (name === 'sleep') return this.#sleepPrng;
     if (name === 'losePackets') return this.#lossPrng;
     if (name === 'stepClock') return this.#clockPrng;
+    if (name === 'restoreCopy' || name === 'startClone') return this.copies;
     return isPlacementFault(name) ? this.#placement : this.#prng;
   }
 
@@ -95,6 +99,7 @@ export class Faults {
     this.#over = true;
     const { net, machines, stores } = this.#cluster;
     this.#note('the faults end');
+    this.copies.end();
     net.healAll();
     net.resetConditions();
     for (const machine of machines) {
@@ -254,7 +259,7 @@ export class Faults {
   /** Flips a bit in the Raft log of a stopped store. */
   flipBit(): boolean {
     const machine = this.#anyOf(this.#cluster.stores);
-    if (machine.state !== 'running' || !mayLoseOne(this.#cluster)) return false;
+    if (machine.state !== 'running' || this.copies.isRunning || !mayLoseOne(this.#cluster)) return false;
     machine.powerCut();
     machine.expectedFaults.add('corruption');
     void flipBit(machine.disk, this.#prng).then((where) => {
@@ -267,11 +272,19 @@ export class Faults {
 
   loseDisk(): boolean {
     const machine = this.#anyOf(this.#cluster.stores);
-    if (machine.state === 'booting' || !mayLoseOne(this.#cluster)) return false;
+    if (machine.state === 'booting' || this.copies.isRunning || !mayLoseOne(this.#cluster)) return false;
     machine.loseDisk();
     // No other disk may fail until these replicas are rebuilt. mayLoseOne() detects that they are missing.
     this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     return true;
+  }
+
+  restoreCopy(): boolean {
+    return this.copies.restore();
+  }
+
+  startClone(): boolean {
+    return this.copies.clone();
   }
 
   // Placement members.

@@ -30,6 +30,10 @@ const focuses = {
     plan: { stores: 5, shards: 4 },
     rates: { isolate: 0.08, heal: 0.02, kill: 0.04, copyAddress: 0.1, moveReplica: 0.3, loseDisk: 0.02, drain: 0.02 },
   },
+  copies: {
+    plan: { stores: 3, placements: 3, shards: 2 },
+    rates: { restoreCopy: 0.2, startClone: 0.1, cutPair: 0.02, heal: 0.1, powerCut: 0.03, kill: 0.03, outage: 0.005 },
+  },
   watches: { plan: { watchers: 3, shards: 2 }, rates: { ...partitions, ...failovers, ...reshaping } },
   transactions: {
     plan: { transactors: 4, stores: 3, shards: 4, isOrdered: false },

@@ -23,6 +23,9 @@ export const markNames = [
   'replica-quarantined',
   'replica-starts-with-unapplied-entries',
   'torn-write-truncated',
+  // Copies of data directories
+  'copy-refused',
+  'original-replaces-copy',
   // Splits, merges and moves
   'merge-inherits-locks',
   'merge-requests-target-leadership',

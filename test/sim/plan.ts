@@ -37,6 +37,8 @@ export interface Plan {
   /** Seeds which machines are suspended and for how long. */
   readonly sleepSeed: number;
   readonly lossSeed: number;
+  /** Seeds which disks are copied, and when the copies start. */
+  readonly copySeed: number;
   /** The mean delay of every machine's reads while there are faults. */
   readonly readMs: number;
   /** The number of watching clients. */
@@ -106,6 +108,8 @@ export const faultNames = [
   'sleep',
   'stepClock',
   'losePackets',
+  'restoreCopy',
+  'startClone',
 ] as const;
 export type FaultName = (typeof faultNames)[number];
 
@@ -143,6 +147,9 @@ const fullRates: Readonly<Record<FaultName, number>> = {
   sleep: 0.05,
   stepClock: 0.05,
   losePackets: 0.02,
+  // Only one copy exists at a time, and it starts only if the other faults leave its original running.
+  restoreCopy: 0.1,
+  startClone: 0.1,
 };
 
 /**
@@ -156,6 +163,8 @@ const lateFaults: readonly FaultName[] = [
   'sleep',
   'stepClock',
   'losePackets',
+  'restoreCopy',
+  'startClone',
 ];
 export const isLateFault = (name: FaultName): boolean => lateFaults.includes(name) || isPlacementFault(name);
 export const isPlacementFault = (name: FaultName): boolean =>
@@ -197,6 +206,9 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   rates.sleep = sleeps.chance(0.5) ? 0 : fullRates.sleep * (0.3 + 0.7 * sleeps.random());
   const losses = new Prng(seed * 1_664_525 + 29);
   rates.losePackets = losses.chance(0.6) ? 0 : fullRates.losePackets;
+  const copies = new Prng(seed * 1_140_671_485 + 41);
+  rates.restoreCopy = copies.chance(0.4) ? 0 : fullRates.restoreCopy;
+  rates.startClone = copies.chance(0.4) ? 0 : fullRates.startClone;
   const watchers = new Prng(seed * 16_807 + 102);
   const transactors = new Prng(seed * 48_271 + 34);
   const expiring = new Prng(seed * 69_621 + 63);
@@ -229,6 +241,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     addressSeed: addresses.nextU32(),
     sleepSeed: sleeps.nextU32(),
     lossSeed: losses.nextU32(),
+    copySeed: copies.nextU32(),
     readMs: seed % 6 === 0 ? 3 : 0,
     watchers: watchers.chance(0.6) ? watchers.int(1, 3) : 0,
     watcherSeed: watchers.nextU32(),

@@ -11,6 +11,7 @@ const focusedRuns: readonly Run[] = [
   { seed: 3, focus: 'shards', steps: 120 },
   { seed: 1, focus: 'stores', steps: 120 },
   { seed: 1, focus: 'transactions', steps: 120 },
+  { seed: 1, focus: 'copies', steps: 120 },
   { seed: 1, focus: 'staleness', steps: 120 },
 ];
 

@@ -39,6 +39,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   faults.ts             injects faults and admin commands: moves, drains, splits, merges, transfers
  *   clock_faults.ts       skews wall clocks and checks that the cluster time stays correct
  *   data_loss_guard.ts    allows a disk failure only if every shard keeps a majority
+ *   directory_copies.ts   restores old copies of disks and starts clones, which must be refused
  *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
  *                         the members also get the same faults as other machines
  *   placement_loss.ts     loses and recovers placement on request, and checks that ids are unique
@@ -236,6 +237,7 @@ class Simulation {
 
   #observe(withRows: boolean): void {
     if (this.#broken !== null) throw this.#broken;
+    this.#faults.copies.observe();
     for (const { machine, store } of this.#cluster.running()) {
       const isOpen = store.access.admit({ identity: anonymous }).error === undefined;
       if (isOpen && this.#cluster.environment.token !== undefined)
@@ -277,7 +279,7 @@ class Simulation {
       const problem =
         lanes > 0
           ? `${lanes} lanes of clients run`
-          : (this.#placementLoss.pending() ?? this.#cluster.convergenceProblem());
+          : (this.#faults.copies.pending() ?? this.#placementLoss.pending() ?? this.#cluster.convergenceProblem());
       if (problem === null) break;
       if (this.#clock.nowMs >= until) {
         throw new LivenessError(`the cluster does not come back into order: ${problem}\n${this.#cluster.describe()}`);

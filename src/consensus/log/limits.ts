@@ -69,6 +69,17 @@ export const syncSecondsBounds: readonly number[] = [
 /** Bounds of the histogram of batch sizes, in bytes on disk. */
 export const batchBytesBounds: readonly number[] = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384].map((kib) => kib * KiB);
 
+/** A server writes an empty batch at this interval, so that its log leaves any copy of it behind. */
+export const logAdvanceMs = 1_000;
+/** A connected run counts as alive for this long after its log has advanced, which allows for delays. */
+export const runAliveMs = 3 * logAdvanceMs;
+/** The interval at which a server saves the log positions of others. A crash loses the newer ones. */
+export const witnessSaveMs = 3_000;
+/** The servers whose lineages a witness keeps. It exceeds the number of stores in a cluster. */
+export const witnessedHostsMax = 1_024;
+/** The interval at which a server that a copy has displaced repeats its error in the log. */
+export const displacedLogMs = 60_000;
+
 assert(commandBytesMax * 2 <= segmentBytesDefault, 'the largest command fits a segment twice');
 assert(
   spareSegmentsMax + 4 <= reserveSegments,

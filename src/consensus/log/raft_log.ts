@@ -115,6 +115,7 @@ export class RaftLog {
   readonly #hardMaxBytes: number;
   readonly #entriesMaxBytes: number;
   #entriesWritten = 0;
+  #syncedSequence: number;
   #closing: Promise<void> | null = null;
   #watcher: LogWatcher | null = null;
 
@@ -125,10 +126,12 @@ export class RaftLog {
     this.#files = files;
     this.#hardMaxBytes = options.logBytesHardMax ?? logBytesHardMaxDefault;
     this.#entriesMaxBytes = this.#hardMaxBytes - reserveSegments * (options.segmentBytes ?? segmentBytesDefault);
+    this.#syncedSequence = recovered.nextSequence - 1;
     this.#writer = new LogWriter(host, recovered.nextSequence, {
       files,
       runtime: options.runtime,
       onSynced: (sequence) => {
+        this.#syncedSequence = sequence;
         this.#collector.maybeStart();
         this.#watcher?.synced(sequence);
       },
@@ -212,6 +215,23 @@ export class RaftLog {
       );
     }
     return this.#writer.synced();
+  }
+
+  /** Writes an empty batch, unless a write is pending or the log is filling up, closed or failed. */
+  advance(): void {
+    if (this.#writeError() !== null || this.pendingSinceMs !== null || this.nearlyFull) return;
+    this.#writer.reserve(0);
+    this.#writer.kick();
+  }
+
+  /** The random id that this log got when it was created. */
+  get id(): string {
+    return this.#files.logId.toString('hex');
+  }
+
+  /** The number of the last durable batch. The numbers continue across restarts. */
+  get syncedSequence(): number {
+    return this.#syncedSequence;
   }
 
   /** Registers the log's only watcher. */

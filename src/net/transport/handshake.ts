@@ -1,8 +1,23 @@
 import { type RaftTiming, timingConflict } from '../../model/raft_timing.js';
+import type { Lineage } from '../gen/skerry/v1/meta.js';
 import type { Hello } from '../wire/raft_codec.js';
 
 /** Incremented when frames change in a way that an older version would misread. */
 export const protocolVersion = 1;
+
+/** The part of a LineageTracker (src/consensus/log/lineage) that keeps copies of data directories out. */
+export interface LineageGuard {
+  readonly sequence: number;
+  readonly isRefused: boolean;
+  readonly peers: {
+    recall(hostId: number): Lineage | undefined;
+    admit(hostId: number, presented: Lineage, isConnected: boolean): 'admitted' | 'deferred' | 'refused';
+    advance(hostId: number, runId: number, sequence: number): void;
+  };
+  present(): Lineage;
+  noteAccepted(): void;
+  check(witnessed: Lineage | undefined, witness: string): boolean;
+}
 
 export interface HostIdentity {
   readonly hostId: number;
@@ -11,6 +26,8 @@ export interface HostIdentity {
   readonly incarnation: number;
   /** Absent if the host runs no Raft groups. Such a host accepts peers with any timing. */
   readonly raftTiming?: RaftTiming;
+  /** Absent if the host has no data directory. Such a host accepts peers with any lineage. */
+  readonly lineage?: LineageGuard;
 }
 
 export interface HandshakeRejection {
@@ -23,6 +40,39 @@ export interface HandshakeRejection {
 export function helloTo(self: HostIdentity, toId: number): Hello {
   const { hostId: fromId, clusterId, incarnation, raftTiming } = self;
   return { clusterId, fromId, toId, incarnation, protocolVersion, raftTiming };
+}
+
+/** The hello of an envelope stream also has the lineages of both hosts. */
+export function exchangeHelloTo(self: HostIdentity, toId: number): Hello {
+  const hello = helloTo(self, toId);
+  const { lineage } = self;
+  return lineage === undefined
+    ? hello
+    : { ...hello, lineage: lineage.present(), witnessed: lineage.peers.recall(toId) };
+}
+
+/** Both rejections end when a process exits, so the dialler retries as after a lost connection. */
+export const directoryCopied = 'directoryCopied';
+export const stillConnected = 'stillConnected';
+
+/**
+ * Checks the data directories of both hosts once the rest of a hello is accepted, and records the sender's
+ * lineage. `isConnected` says whether this host has another connection to the sender's id.
+ */
+export function checkLineages(
+  { hostId, lineage }: HostIdentity,
+  hello: Hello,
+  isConnected: boolean,
+): HandshakeRejection | null {
+  if (lineage === undefined) return null;
+  const { fromId } = hello;
+  const copied = (id: number): HandshakeRejection =>
+    reject(directoryCopied, `host ${id} has run with another copy of its data directory`);
+  if (!lineage.check(hello.witnessed, `host ${fromId}`)) return copied(hostId);
+  if (hello.refuses === true) return reject(directoryCopied, `host ${fromId} suspects a copied data directory`);
+  const admission = hello.lineage === undefined ? 'admitted' : lineage.peers.admit(fromId, hello.lineage, isConnected);
+  if (admission === 'deferred') return reject(stillConnected, `another process is still connected as host ${fromId}`);
+  return admission === 'refused' ? copied(fromId) : null;
 }
 
 function reject(reason: string, message: string): HandshakeRejection {

@@ -28,7 +28,10 @@
  * The host with the lower id dials, and retries until it connects. The first frame from each side is a hello
  * with the cluster id, both host ids, the incarnation and the protocol version. A mismatching hello is
  * rejected with a reason. Both sides log it, and the dialler waits at least five seconds before it retries. A
- * second stream from the same host replaces the first, unless its incarnation is older.
+ * second stream from the same process replaces the first.
+ *
+ * The hello also has the lineage of the sender's data directory, and the sender's record of the receiver's.
+ * No connection is established if either directory is a copy (src/model/lineage.ts).
  *
  *     dialler                                   acceptor
  *       ── exchange: hello ─────────────────────▶  checks; up

@@ -1,11 +1,20 @@
+import { must } from '../../base/assert.js';
 import { backoffMs } from '../../base/backoff.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
+import { currentRunId } from '../../model/lineage.js';
 import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_codec.js';
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream, StreamClose } from './frames/frame_stream.js';
 import { newEnvelope, FrameQueue } from './frames/outbox.js';
-import { checkHelloReply, helloTo, type HostIdentity, type HandshakeRejection } from './handshake.js';
+import {
+  checkHelloReply,
+  checkLineages,
+  directoryCopied,
+  exchangeHelloTo,
+  type HostIdentity,
+  type HandshakeRejection,
+} from './handshake.js';
 import { handshakeTimeoutMs, rejectedRetryMs, reconnectDelays } from './limits.js';
 import type { TransportHandlers } from './transport.js';
 
@@ -63,6 +72,8 @@ export class RemoteHost {
   #timer: TimerHandle | null = null;
   /** The incarnation of the connected process, or 0 while disconnected. */
   incarnation = 0;
+  /** The run of the connected process, or 0 if it presented no lineage. */
+  #runId = 0;
   /** True from a write() that returned false until drained(). */
   #blocked = false;
   #rejection: string | null = null;
@@ -127,7 +138,7 @@ export class RemoteHost {
   flush(): void {
     while (this.#state === 'up' && !this.#blocked) {
       const waiting = this.#outbox.length;
-      const frame = this.#outbox.takeFrame();
+      const frame = this.#outbox.takeFrame(this.#context.self.lineage?.sequence);
       if (frame === null) return;
       this.#counts.messagesSent += waiting - this.#outbox.length;
       this.#write(frame);
@@ -153,7 +164,9 @@ export class RemoteHost {
       return;
     }
     if (this.#state === 'dialling') {
-      const rejection = checkHelloReply(this.#context.self, this.hostId, envelope.hello);
+      const { self } = this.#context;
+      const { hello } = envelope;
+      const rejection = checkHelloReply(self, this.hostId, hello) ?? checkLineages(self, must(hello, 'a hello'), false);
       if (rejection !== null) this.#handleRejection(rejection);
       else this.#becomeUp(envelope);
     }
@@ -198,6 +211,14 @@ export class RemoteHost {
   #dispatch(envelope: Envelope): void {
     if (this.#state !== 'up') return;
     const { hostId } = this;
+    const { lineage } = this.#context.self;
+    if (lineage !== undefined) {
+      // A copy must not vote or acknowledge anything in the moments before it exits.
+      if (lineage.isRefused) return;
+      lineage.peers.advance(hostId, this.#runId, envelope.logSequence ?? 0);
+      // A hello is sent before its receiver is admitted, and an earlier release admits any directory.
+      if (envelope.hello === null && this.#runId !== 0) lineage.noteAccepted();
+    }
     this.#context.deliver((handlers) => {
       if (envelope.beat !== null) handlers.heartbeats(hostId, envelope.beat);
       if (envelope.messages.length > 0) handlers.messages(hostId, envelope.messages);
@@ -207,7 +228,18 @@ export class RemoteHost {
     });
   }
 
+  /** Logs a rejection because of a copied directory, but not its repetitions. */
+  noteCopy({ reason, message }: HandshakeRejection): void {
+    if (this.#rejection !== reason) this.#logger.warn({ reason, detail: message }, 'refused a connection');
+    this.#rejection = reason;
+  }
+
   #handleRejection(rejection: HandshakeRejection): void {
+    if (rejection.reason === directoryCopied) {
+      this.noteCopy(rejection);
+      this.#fail(true);
+      return;
+    }
     this.#rejection = rejection.reason;
     this.#logger.error(
       { reason: rejection.reason, detail: rejection.message, address: this.#address, retryMs: rejectedRetryMs },
@@ -222,6 +254,7 @@ export class RemoteHost {
     this.#timer?.cancel();
     this.#state = 'up';
     this.incarnation = incarnation;
+    this.#runId = hello?.lineage === undefined ? 0 : currentRunId(hello.lineage);
     this.#rejection = null;
     this.#outageLogged = false;
     this.#failures = 0;
@@ -265,7 +298,7 @@ export class RemoteHost {
 
   /** Sends the first envelope of the stream, which contains the hello. */
   #writeHello(): void {
-    this.#write(encodeEnvelope({ ...newEnvelope(), hello: helloTo(this.#context.self, this.hostId) }));
+    this.#write(encodeEnvelope({ ...newEnvelope(), hello: exchangeHelloTo(this.#context.self, this.hostId) }));
   }
 
   #write(frame: Buffer): void {

@@ -2,11 +2,11 @@ import { assert } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import type { Message } from '../../consensus/raft/message.js';
-import { decodeEnvelope, type Envelope } from '../wire/raft_codec.js';
+import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_codec.js';
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream } from './frames/frame_stream.js';
-import type { FrameQueue } from './frames/outbox.js';
-import { checkDialler, type HostIdentity } from './handshake.js';
+import { type FrameQueue, newEnvelope } from './frames/outbox.js';
+import { checkDialler, checkLineages, exchangeHelloTo, stillConnected, type HostIdentity } from './handshake.js';
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
 import { type PeerStats, RemoteHost, type RemoteHostContext } from './remote_host.js';
 import { Snapshots } from './snapshots/snapshots.js';
@@ -198,7 +198,22 @@ export class StreamTransport {
       return this.#reject(stream, 'tooManyPeers', `more than ${peersMax} hosts`);
     }
     const peer = this.#peer(hello.fromId);
-    if (hello.incarnation < peer.incarnation) {
+    const { self } = this.#context;
+    const refusal = checkLineages(self, hello, peer.isUp());
+    if (refusal?.reason === stillConnected) {
+      stream.destroy();
+      return null;
+    }
+    if (refusal !== null) {
+      // The dialler needs this host's record to find out that it runs on a copy.
+      const reply = { ...exchangeHelloTo(self, hello.fromId), refuses: true };
+      if (hello.lineage !== undefined) stream.write(encodeEnvelope({ ...newEnvelope(), hello: reply }));
+      peer.noteCopy(refusal);
+      stream.destroy(refusal.message);
+      return null;
+    }
+    // Earlier releases present no lineage, so only the incarnation exposes a delayed hello of theirs.
+    if (hello.lineage === undefined && hello.incarnation < peer.incarnation) {
       const message = `host ${hello.fromId} is connected as incarnation ${peer.incarnation}, not ${hello.incarnation}`;
       return this.#reject(stream, 'staleIncarnation', message);
     }

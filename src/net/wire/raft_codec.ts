@@ -32,6 +32,8 @@ export interface Envelope {
   readonly forwards: readonly Forwarded[];
   readonly forwardResponses: readonly Forwarded[];
   readonly removalNotices: readonly RemovalNotice[];
+  /** How far the sender's Raft log has come. It is absent instead of 0. */
+  readonly logSequence?: number;
 }
 
 const helloTag = (1 << 3) | 2;
@@ -41,16 +43,17 @@ const forwardsTag = (4 << 3) | 2;
 const forwardResponsesTag = (5 << 3) | 2;
 /** The field is named `gone` in raft.proto. */
 const removalNoticeTag = (6 << 3) | 2;
+const logSequenceTag = (7 << 3) | 0;
 
 export function encodeEnvelope(envelope: Envelope): Buffer {
-  const { messages, forwards, forwardResponses } = envelope;
+  const { messages, forwards, forwardResponses, logSequence = 0 } = envelope;
   const hello = envelope.hello === null ? null : encodeGenerated(HelloMessage, envelope.hello);
   const messageSizes = messages.map(({ groupId, message }) => raftMessageSize(groupId, message));
   const beat = envelope.beat === null ? null : encodeHeartbeatBatch(envelope.beat);
   const removalNotices = envelope.removalNotices.map(({ groupId: shardId, replicaId, confVer, version }) =>
     encodeGenerated(GoneReplica, { shardId, replicaId, epoch: { confVer, version } }),
   );
-  let size = optionalBytesFieldSize(hello) + optionalBytesFieldSize(beat);
+  let size = optionalBytesFieldSize(hello) + optionalBytesFieldSize(beat) + numberFieldSize(logSequence);
   for (const messageSize of messageSizes) size += bytesFieldSize(messageSize);
   for (const forward of forwards) size += bytesFieldSize(forwardSize(forward));
   for (const response of forwardResponses) size += bytesFieldSize(forwardSize(response));
@@ -65,6 +68,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   writeForwards(writer, forwardsTag, forwards);
   writeForwards(writer, forwardResponsesTag, forwardResponses);
   for (const notice of removalNotices) writer.bytesField(removalNoticeTag, notice);
+  writer.numberField(logSequenceTag, logSequence);
   return writer.finish();
 }
 
@@ -77,6 +81,7 @@ export function decodeEnvelope(frame: Buffer): Envelope {
   const forwards: Forwarded[] = [];
   const forwardResponses: Forwarded[] = [];
   const removalNotices: RemovalNotice[] = [];
+  let logSequence = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === helloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
@@ -85,9 +90,11 @@ export function decodeEnvelope(frame: Buffer): Envelope {
     else if (tag === forwardsTag) forwards.push(reader.nested(readForward));
     else if (tag === forwardResponsesTag) forwardResponses.push(reader.nested(readForward));
     else if (tag === removalNoticeTag) removalNotices.push(decodeRemovalNotice(reader.bytes()));
+    else if (tag === logSequenceTag) logSequence = reader.varint();
     else reader.skip(tag);
   }
-  return { hello, messages, beat, forwards, forwardResponses, removalNotices };
+  if (logSequence === 0) return { hello, messages, beat, forwards, forwardResponses, removalNotices };
+  return { hello, messages, beat, forwards, forwardResponses, removalNotices, logSequence };
 }
 
 function decodeRemovalNotice(bytes: Buffer): RemovalNotice {

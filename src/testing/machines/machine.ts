@@ -1,8 +1,9 @@
-import { must } from '../../base/assert.js';
+import { assert, must } from '../../base/assert.js';
 import { silentLogger } from '../../base/logger.js';
 import { Prng } from '../../base/prng.js';
 import { toError } from '../../base/thrown.js';
 import { MemoryEngine } from '../../storage/memory/memory_engine.js';
+import { LineageTracker } from '../../consensus/log/lineage/lineage_tracker.js';
 import { openRaftLog } from '../../consensus/log/raft_log.js';
 import { type DiskOperation, MemoryDisk } from '../simulated/memory_disk.js';
 import { type MemoryNetwork, MemoryTransport } from '../simulated/memory_network/memory_network.js';
@@ -26,6 +27,17 @@ export interface MachineEnvironment {
   log(event: string): void;
   /** Reports that a process exited although no injected fault explains it. */
   unexpected(error: Error): void;
+}
+
+/** A snapshot of what a machine has stored. */
+export interface Storage {
+  readonly disk: MemoryDisk;
+  readonly rows: MemoryEngine['contents'];
+}
+
+/** The error with which a simulated server exits if its data directory is a copy. */
+export class CopiedDirectoryError extends Error {
+  override readonly name = 'CopiedDirectoryError';
 }
 
 export const diskBytes = 64 * 1024 * 1024;
@@ -52,6 +64,14 @@ export abstract class Machine {
   disk: MemoryDisk;
   engine: MemoryEngine;
   runtime: VirtualRuntime | null = null;
+  /** The lineage tracker of the current process. */
+  lineage: LineageTracker | null = null;
+  /** The setting accept_restore. */
+  acceptRestore: string | undefined;
+  /** Called instead of the supervisor when the process exits because its directory is a copy. */
+  onRefused: (() => void) | null = null;
+  /** If not 0, the id under which the Raft network knows this machine, which is a clone. */
+  networkAlias = 0;
   state: 'down' | 'booting' | 'running' = 'down';
   /** The injected faults that allow the process to exit. */
   readonly expectedFaults = new Set<'failedSync' | 'fullDisk' | 'corruption' | 'joining'>();
@@ -155,6 +175,19 @@ export abstract class Machine {
     this.environment.log(`${this.name} loses its disk`);
   }
 
+  /** Takes a snapshot of the disk and the engine, as of a virtual machine. */
+  copyStorage(): Storage {
+    return { disk: this.disk.clone(), rows: this.engine.contents.copy() };
+  }
+
+  /** Replaces the disk and the engine of a stopped machine with a snapshot, which stays unchanged. */
+  restoreStorage({ disk, rows }: Storage): void {
+    assert(this.state === 'down', 'the machine is stopped');
+    this.disk = disk.clone(this.#diskOptions());
+    this.#interceptSyncs(this.disk);
+    this.engine = this.newEngine(rows.copy());
+  }
+
   /** Creates what a process needs to run Raft: a mounted disk, a log, and a transport on `network`. */
   protected async raftParts(
     runtime: VirtualRuntime,
@@ -163,9 +196,20 @@ export abstract class Machine {
   ) {
     const common = { runtime, logger: silentLogger };
     const { disk, log } = await this.openLog(runtime, this.logPath);
-    const transport = new MemoryTransport({ ...common, ...host, network, address: this.name });
-    this.environment.net.join(this.name, network, host.hostId, runtime);
-    return { disk, log, transport, stagingDirectory: '/staging' };
+    const lineage = await LineageTracker.open({
+      ...common,
+      disk,
+      directory: this.logPath,
+      log,
+      acceptRestore: this.acceptRestore,
+      copyError: (evidence) => new CopiedDirectoryError(`the directory of ${this.name} is a copy: ${evidence}`),
+      fatal: this.fatal(runtime),
+    });
+    this.lineage = lineage;
+    const alias = this.networkAlias === 0 ? undefined : this.networkAlias;
+    const transport = new MemoryTransport({ ...common, ...host, lineage, network, address: this.name, alias });
+    this.environment.net.join(this.name, network, alias ?? host.hostId, runtime);
+    return { disk, log, lineage, transport, stagingDirectory: '/staging' };
   }
 
   protected async openLog(runtime: VirtualRuntime, directory: string) {
@@ -203,7 +247,14 @@ export abstract class Machine {
   #onExit(runtime: VirtualRuntime, error: Error): void {
     if (this.runtime !== runtime) return;
     this.environment.log(`${this.name} exits: ${error.message}`);
-    if (this.expectedFaults.size === 0) this.environment.unexpected(error);
+    const isRefused = error instanceof CopiedDirectoryError;
+    if (isRefused && this.onRefused !== null) {
+      this.kill();
+      this.onRefused();
+      return;
+    }
+    // No fault of the disk or the network excuses the refusal of a directory that is not a copy.
+    if (isRefused || this.expectedFaults.size === 0) this.environment.unexpected(error);
     const booting = this.state === 'booting';
     this.kill();
     this.expectedFaults.delete('failedSync');
@@ -217,6 +268,7 @@ export abstract class Machine {
     const runtime = must(this.runtime, 'a running process');
     this.#setState('down');
     this.runtime = null;
+    this.lineage = null;
     this.#failSyncs = false;
     runtime.kill();
     this.environment.net.leave(this.name);
@@ -224,24 +276,35 @@ export abstract class Machine {
   }
 
   #newDisk(): MemoryDisk {
-    const disk = new MemoryDisk({
+    const disk = new MemoryDisk(this.#diskOptions());
+    this.#interceptSyncs(disk);
+    return disk;
+  }
+
+  #diskOptions(): ConstructorParameters<typeof MemoryDisk>[0] {
+    return {
       prng: new Prng(this.prng.nextU32()),
       totalBytes: this.environment.diskBytes ?? diskBytes,
       latencyMs: (operation) => this.#latencyMs(operation),
-    });
+    };
+  }
+
+  #interceptSyncs(disk: MemoryDisk): void {
     disk.intercept = (operation) => {
       if (operation !== 'datasync' || !this.#failSyncs) return;
       this.#failSyncs = false;
       throw Object.assign(new Error('EIO: i/o error, fdatasync'), { code: 'EIO' });
     };
-    return disk;
   }
 
-  protected newEngine(): MemoryEngine {
-    return new MemoryEngine({
-      settle: (run) => this.runtime?.after(operationMs, run),
-      delayRead: (complete) => this.#delayRead(complete),
-    });
+  protected newEngine(rows?: Storage['rows']): MemoryEngine {
+    return new MemoryEngine(
+      {
+        settle: (run) => this.runtime?.after(operationMs, run),
+        delayRead: (complete) => this.#delayRead(complete),
+      },
+      rows,
+    );
   }
 
   #delayRead(complete: () => void): boolean {

@@ -20,6 +20,8 @@ export class StoreMachine extends Machine {
   clusterId = 0;
   clusterVersion = initialClusterVersion;
   labels: StoreDescription['labels'] = [];
+  /** The address that the store registers. */
+  advertiseAddress = this.name;
   #directoryId = this.#newDirectoryId();
   #incarnation = 0;
 
@@ -29,6 +31,14 @@ export class StoreMachine extends Machine {
     this.storeId = 0;
     this.clusterVersion = initialClusterVersion;
     this.#directoryId = this.#newDirectoryId();
+  }
+
+  /** Takes the identity file of another store, as a clone of its machine does. */
+  copyIdentity(original: StoreMachine): void {
+    const { storeId, clusterId, clusterVersion, labels } = original;
+    Object.assign(this, { storeId, clusterId, clusterVersion, labels });
+    this.#directoryId = original.#directoryId;
+    this.#incarnation = original.#incarnation;
   }
 
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
@@ -79,10 +89,10 @@ export class StoreMachine extends Machine {
       serversAreAuthenticated: false,
     });
     net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv), recovery]);
+    await registration.announce(parts.lineage);
     await store.start();
     this.raftLog = raftLog;
     this.store = store;
-    registration.reportAddress();
   }
 
   protected forgetProcess(): void {
@@ -111,9 +121,9 @@ export class StoreMachine extends Machine {
   }
 
   #asRegistered(): StoreDescription {
-    const { clusterId, storeId, name, labels } = this;
+    const { clusterId, storeId, advertiseAddress: address, labels } = this;
     const directoryId = this.#directoryId;
-    return { clusterId, storeId, address: name, labels, version: 'sim', engine: 'memory', directoryId };
+    return { clusterId, storeId, address, labels, version: 'sim', engine: 'memory', directoryId };
   }
 
   #newDirectoryId(): string {

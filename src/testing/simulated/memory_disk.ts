@@ -146,8 +146,8 @@ export class MemoryDisk implements Disk {
   }
 
   /** Returns a disk with the same contents, all of them synced. */
-  clone(): MemoryDisk {
-    const cloned = new MemoryDisk(this.#options);
+  clone(options = this.#options): MemoryDisk {
+    const cloned = new MemoryDisk(options);
     for (const [path, inode] of this.#names) {
       const copy = new Inode();
       copy.current = Buffer.from(inode.current);

@@ -147,6 +147,13 @@ function toGenColumns(rows: readonly wire.GroupHeartbeat[]): gen.HeartbeatColumn
 const raftTiming = fc.option(record({ tickMs: uint32, electionTicks: uint32, leases: fc.boolean() }), {
   nil: undefined,
 });
+const lineage = record({
+  logId: fc.constant('0123456789abcdef'),
+  runs: fc.array(record({ runId: id, startSequence: id, startedAtMs: id }), { maxLength: 3 }),
+  sequence: id,
+  acceptedSequence: id,
+  restoredAtMs: id,
+});
 const hello = record({
   clusterId: id,
   fromId: id,
@@ -154,10 +161,13 @@ const hello = record({
   incarnation: id,
   protocolVersion: uint32,
   raftTiming,
+  lineage: fc.option(lineage, { nil: undefined }),
+  witnessed: fc.option(lineage, { nil: undefined }),
+  refuses: fc.constantFrom(true, undefined),
 });
 const forwarded = record({ id, payload: bytes });
 
-const envelope: fc.Arbitrary<wire.Envelope> = record({
+const envelopeBody = record({
   hello: fc.option(hello),
   messages: fc.array(record({ groupId: id, message }), { maxLength: 4 }),
   beat: fc.option(beat),
@@ -165,10 +175,14 @@ const envelope: fc.Arbitrary<wire.Envelope> = record({
   forwardResponses: fc.array(forwarded, { maxLength: 3 }),
   removalNotices: fc.array(record({ groupId: id, replicaId: id, confVer: id, version: id }), { maxLength: 3 }),
 });
+const envelope: fc.Arbitrary<wire.Envelope> = fc
+  .tuple(envelopeBody, id)
+  .map(([body, logSequence]) => (logSequence === 0 ? body : { ...body, logSequence }));
 
 function toGenEnvelope(e: wire.Envelope): gen.Envelope {
   return {
     hello: e.hello ?? undefined,
+    logSequence: e.logSequence,
     messages: e.messages.map(({ groupId, message: m }) => toGenMessage(groupId, m)),
     beat:
       e.beat === null

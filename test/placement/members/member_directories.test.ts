@@ -4,6 +4,9 @@ import { must } from '../../../src/base/assert.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/net/gen/skerry/v1/members.js';
 import { RpcError } from '../../../src/net/rpc/channel.js';
 import type { Introduced } from '../../../placement/group/member_directories.js';
+import { Witness } from '../../../src/consensus/log/lineage/witness.js';
+import { judgeLineage } from '../../../src/model/lineage.js';
+import { lineageOf } from '../../model/lineages.js';
 import { MemberDirectories, handleIntroduction, introduce } from '../../../placement/group/member_directories.js';
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';
 import { MemberDirectoryError } from '../../../placement/group/member_directory.js';
@@ -13,9 +16,9 @@ class Group {
   readonly up = new Set<number>();
   readonly disks = new Map<number, MemberIdentity>();
   readonly #running = new Map<number, Introduced>();
-  /** The last index that the leader knows each member has acknowledged, and the last index in its log. */
-  readonly acknowledged = new Map<number, number>();
-  readonly lastIndex = new Map<number, number>();
+  /** How far each member's log had come at its start, and what all others remember of it. */
+  readonly startSequences = new Map<number, number>();
+  readonly witness = new Witness({ nowMs: () => 0 }, {});
   /** The members that were reported as belonging to a different group. */
   readonly unknownMembers: number[] = [];
   /** The members that still listen for stores, and those that have reported an existing cluster. */
@@ -46,7 +49,17 @@ class Group {
         return Promise.resolve();
       },
     );
-    this.#running.set(memberId, { memberId, transportId, directories });
+    let isRefused = false;
+    const lineage: Introduced['lineage'] = {
+      peers: this.witness,
+      check: (witnessed) => {
+        const presented = lineageOf([1, 0], [2, this.startSequences.get(memberId) ?? 0]);
+        isRefused ||= judgeLineage(presented, witnessed) === 'copy';
+        return !isRefused;
+      },
+      throwIfRefused: () => (isRefused ? Promise.reject(new MemberDirectoryError('a copy')) : Promise.resolve()),
+    };
+    this.#running.set(memberId, { memberId, transportId, directories, lineage });
     this.up.add(memberId);
   }
 
@@ -71,7 +84,6 @@ class Group {
   async introduce(memberId: number): Promise<'takes part' | 'waits' | 'refused'> {
     const self = this.#running.get(memberId);
     if (self === undefined || !this.up.has(memberId)) throw new Error('it does not run');
-    const lastIndex = this.lastIndex.get(memberId) ?? 0;
     const others = Array.from({ length: this.#size }, (_, at) => at + 1).filter((id) => id !== memberId);
     try {
       const sendIntroduction = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> =>
@@ -79,7 +91,7 @@ class Group {
       const onUnknownMember = (id: number): void => void this.unknownMembers.push(id);
       const takesPart = await introduce({
         ...self,
-        lastIndex,
+        lastIndex: 0,
         others,
         sendIntroduction,
         onUnknownMember,
@@ -97,7 +109,7 @@ class Group {
   #ask(memberId: number, request: MembersMeetRequest): Promise<MembersMeetResponse> {
     const other = this.#running.get(memberId);
     if (other === undefined || !this.up.has(memberId)) return Promise.reject(new RpcError('failed', 'nobody listens'));
-    return handleIntroduction(other, request, this.acknowledged.get(request.memberId) ?? 0);
+    return handleIntroduction(other, request);
   }
 }
 
@@ -134,10 +146,10 @@ t.test('rejects a directory that lacks acknowledged entries; a participating dir
   const group = new Group(3);
   for (const id of [1, 2, 3]) group.start(id);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
-  group.acknowledged.set(3, 20);
-  group.lastIndex.set(3, 20);
+  group.witness.admit(3, { ...lineageOf([1, 0]), sequence: 20 }, false);
+  group.startSequences.set(3, 20);
   t.equal(await group.introduce(3), 'takes part');
-  group.lastIndex.set(3, 19);
+  group.startSequences.set(3, 19);
   t.equal(await group.introduce(3), 'refused');
   group.start(3);
   group.stop(1);

@@ -47,17 +47,16 @@ t.test('a member that lost its disk, or has an old copy of it, is rejected by th
   cpSync(directory, `${directory}-copy`, { recursive: true });
   const back = await start();
   const { clusterId } = leader.server;
-  const { firstId } = await call(leader.placement, PlacementService.allocateIds, {
-    clusterId,
-    count: 10,
-    session: false,
-  });
-  t.ok(firstId > 0);
   const admin = await AdminClient.connect({ placement: leader.server.address });
   t.teardown(() => admin.close());
-  await until('it has everything', async () => {
-    return (await admin.listMembers()).every((m) => m.reachable && m.lag === 0);
-  });
+  // The last batch of a log is never witnessed, so the copy must lack two.
+  for (let batches = 0; batches < 2; batches++) {
+    const request = { clusterId, count: 10, session: false };
+    t.ok((await call(leader.placement, PlacementService.allocateIds, request)).firstId > 0);
+    await until('it has everything', async () => {
+      return (await admin.listMembers()).every((m) => m.reachable && m.lag === 0);
+    });
+  }
   await back.stop();
   rmSync(directory, { recursive: true });
   await assertRejects(t, start(), {

@@ -1,64 +1,49 @@
-import t, { type Test } from 'tap';
-import { must } from '../../../src/base/assert.js';
-import { supportedVersions } from '../../../src/model/cluster_version.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
-import {
-  DescribeStoreResponse,
-  type PlacementRecoveryServer,
-  PlacementRecoveryService,
-} from '../../../src/net/gen/skerry/v1/placement_recovery.js';
-import { placementCallTimeoutMs } from '../../../src/base/limits.js';
-import { assertMatch } from '../../support/assertions.js';
+import t from 'tap';
+import { cloneStore } from '../../sim/directory_copies.js';
 import { startWholeCluster } from '../support/whole_cluster.js';
 
-/** Starts a cluster. `register` registers the directory of its first store, and returns the error. */
-async function start(t: Test) {
-  const { clock, cluster, runtime, dial, store, member } = await startWholeCluster(t, { stores: 3, placements: 1 });
-  const limits = { timeoutMs: placementCallTimeoutMs };
-  const original = store(0);
-  const described = dial(original.name).unary(PlacementRecoveryService.describeStore, { withCatalog: false }, limits);
-  const description = must((await clock.resolve(described)).store, 'a description');
-  const register = async (address: string) => {
-    const request = { ...description, supportedVersions, address };
-    return (await clock.resolve(dial(member(0).name).unary(PlacementService.registerStore, request, limits))).error;
-  };
-  /** Replaces the original with a process that listens at its address and describes itself differently. */
-  const replace = (change: Partial<typeof description>): void => {
-    original.kill();
-    const implementation: Pick<PlacementRecoveryServer, 'describeStore'> = {
-      describeStore: (_call, respond) =>
-        respond(null, DescribeStoreResponse.create({ store: { ...description, ...change } })),
-    };
-    const definition = { describeStore: PlacementRecoveryService.describeStore };
-    cluster.net.rpc.listen(original.name, runtime, [{ definition, implementation }]);
-  };
-  return { original, register, replace };
+for (const ageMs of [0, 5_000]) {
+  for (const hasOwnAddress of [true, false]) {
+    const address = hasOwnAddress ? 'its own address' : 'the address of the original';
+    t.test(`a clone that is ${ageMs} ms old and has ${address} exits, and disturbs nothing`, async (t) => {
+      const { clock, cluster, store } = await startWholeCluster(t, { stores: 3, placements: 1 });
+      await clock.advance(2_000);
+      // The store with the highest id never dials, so only placement can refuse its clone.
+      const byId = [store(0), store(1), store(2)].sort((a, b) => a.storeId - b.storeId);
+      for (const original of byId.filter((_, at) => at !== 1)) {
+        const { runtime, storeId } = original;
+        const runId = original.lineage?.present().runs.at(-1)?.runId;
+        const clone = cloneStore(cluster, original, storeId);
+        if (!hasOwnAddress) clone.advertiseAddress = original.name;
+        let isRefused = false;
+        clone.onRefused = () => (isRefused = true);
+        await clock.advance(ageMs);
+        clone.boot();
+        const followed = new Set<number | undefined>();
+        const addresses = new Set<string | undefined>();
+        await clock.until(() => {
+          followed.add(byId[1]?.lineage?.peers.recall(storeId)?.runs.at(-1)?.runId);
+          addresses.add(cluster.placementLeader()?.state.stores.get(storeId)?.address);
+          return isRefused;
+        }, 'the clone exits');
+        t.strictSame([[...followed], [...addresses]], [[runId], [original.name]]);
+        t.equal(original.runtime, runtime, 'the original keeps running');
+      }
+    });
+  }
 }
-
-t.test('a copy of a directory cannot register while the original runs', async (t) => {
-  const { original, register } = await start(t);
-  assertMatch(t, await register('copy:1'), {
-    message: /is already running at store-1:1/,
-    detail: { value: { reason: 'DIRECTORY_DUPLICATED' } },
-  });
-  t.equal(await register(original.name), undefined, 'the original can register again');
-});
 
 for (const fault of ['kill', 'powerCut', 'pause'] as const) {
-  t.test(`a store can register another address immediately after ${fault}()`, async (t) => {
-    const { original, register } = await start(t);
+  t.test(`a store can move to another address immediately after ${fault}()`, async (t) => {
+    const { clock, cluster, store } = await startWholeCluster(t, { stores: 3, placements: 1 });
+    const original = store(0);
+    await clock.advance(3_000);
     original[fault]();
-    t.equal(await register('moved:1'), undefined);
-  });
-}
-
-for (const [name, change] of [
-  ['itself', { address: 'moved:1' }],
-  ['another store', { directoryId: 'other' }],
-] as const) {
-  t.test(`a store can register another address if its old one leads to ${name}`, async (t) => {
-    const { register, replace } = await start(t);
-    replace(change);
-    t.equal(await register('moved:1'), undefined);
+    const moved = cloneStore(cluster, original, 1);
+    moved.boot();
+    const address = (): string | undefined => cluster.placementLeader()?.state.stores.get(moved.storeId)?.address;
+    await clock.until(() => address() === moved.name, 'placement records the address');
+    await clock.until(() => (moved.lineage?.present().acceptedSequence ?? 0) > 0, 'a peer accepts the store');
+    t.equal(moved.state, 'running');
   });
 }

@@ -1,5 +1,6 @@
 import type { SimCluster } from '../cluster.js';
 import { randomAdminRequests } from './admin_scenarios.js';
+import { cloneMisleadsWitness, oldCopyMeetsLaggard } from './copy_scenarios.js';
 import {
   leaderDiskStalls,
   leaderRunsAhead,
@@ -68,6 +69,8 @@ const scenarios = {
   memberMissesRemoval,
   storeHasOldConfiguration,
   randomAdminRequests,
+  oldCopyMeetsLaggard,
+  cloneMisleadsWitness,
 };
 
 export type ScenarioName = keyof typeof scenarios;

@@ -184,14 +184,14 @@ export class SegmentFiles {
   recyclingBytes = 0;
   readonly #disk: Disk;
   readonly #directory: string;
-  readonly #logId: Buffer;
+  readonly logId: Buffer;
   readonly #segmentBytes: number;
   #chain: Promise<void> = Promise.resolve();
 
   constructor(disk: Disk, directory: string, logId: Buffer, segmentBytes: number) {
     this.#disk = disk;
     this.#directory = directory;
-    this.#logId = logId;
+    this.logId = logId;
     this.#segmentBytes = segmentBytes;
   }
 
@@ -204,7 +204,7 @@ export class SegmentFiles {
   plan(previous: Segment | null, frameBytes: number): Segment {
     const sequence = (previous?.sequence ?? 0) + 1;
     const size = this.sizeFor(frameBytes);
-    const segment = new Segment(sequence, previous?.end ?? 0, size, segmentSeed(this.#logId, sequence));
+    const segment = new Segment(sequence, previous?.end ?? 0, size, segmentSeed(this.logId, sequence));
     segment.ready = this.#enqueue(() => this.#prepare(segment));
     return segment;
   }
@@ -277,7 +277,7 @@ export class SegmentFiles {
     const spare = segment.sizeBytes === this.#segmentBytes ? this.spares.shift() : undefined;
     const { name, file } = spare ?? (await this.#makeFile(segment));
     const { sequence, base, sizeBytes } = segment;
-    const header = encodeSegmentHeader({ logId: this.#logId, sequence, base, sizeBytes });
+    const header = encodeSegmentHeader({ logId: this.logId, sequence, base, sizeBytes });
     await file.write([header], 0);
     await file.write([header], headerCopyOffset);
     await file.datasync();

@@ -10,6 +10,7 @@ export { healthyLink, type LinkPolicy };
 /** The callbacks through which a host accepts incoming streams. */
 interface Acceptor {
   readonly hostId: number;
+  readonly alias?: number | undefined;
   exchange(stream: FrameStream): void;
   snapshot(stream: FrameStream): void;
 }
@@ -117,7 +118,8 @@ export class MemoryNetwork {
   }
 
   /** For MemoryTransport: opens a stream from one host to another. */
-  open(from: number, to: number, address: string, kind: HostStreamKind): FrameStream {
+  open(from: number, hostId: number, address: string, kind: HostStreamKind): FrameStream {
+    const to = this.#acceptors.get(address)?.alias ?? hostId;
     const forward = new MemoryLink(this.#world(from, to), kind === 'exchange');
     const back = new MemoryLink(this.#world(to, from), kind === 'exchange');
     const [dialler, acceptor] = [new MemoryStream(forward), new MemoryStream(back)];
@@ -189,6 +191,8 @@ function direction(from: number, to: number): string {
 interface MemoryTransportOptions extends StreamTransportOptions {
   readonly network: MemoryNetwork;
   readonly address: string;
+  /** The id under which the network knows a clone, whose host id is that of its original. */
+  readonly alias?: number | undefined;
 }
 
 /**
@@ -199,10 +203,12 @@ export class MemoryTransport extends StreamTransport {
   readonly #unlisten: () => void;
 
   constructor(options: MemoryTransportOptions) {
-    const { network, address, hostId } = options;
+    const { network, address, alias } = options;
+    const hostId = alias ?? options.hostId;
     super(options, (to, at, kind) => network.open(hostId, to, at, kind));
     network.listen(address, {
       hostId,
+      alias,
       exchange: (stream) => this.acceptExchange(stream),
       snapshot: (stream) => this.acceptSnapshot(stream),
     });

@@ -8,7 +8,7 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { Error } from './error.js';
-import { VersionRange } from './meta.js';
+import { Lineage, VersionRange } from './meta.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -133,7 +133,7 @@ export interface MembersMeetRequest {
   memberId: number;
   /** A random id of the data directory. */
   directoryId: string;
-  /** The index of the last entry in its log. */
+  /** The index of the last entry in its log. Members of 0.3.0 use it to detect an old copy of the directory. */
   lastIndex: number;
   /** Absent if the member is of version 1. */
   supportedVersions: VersionRange | undefined;
@@ -152,6 +152,8 @@ export interface MembersMeetResponse {
   firstDirectories: MemberDirectoryId[];
   /** True if a store of an existing cluster has called the responding member, which does not participate yet. */
   storeHasCalled?: boolean | undefined;
+  /** What the responding member remembers of the caller's data directory. */
+  witnessed?: Lineage | undefined;
 }
 
 /** The id of the data directory with which a placement member has run. */
@@ -1133,6 +1135,7 @@ function createBaseMembersMeetResponse(): MembersMeetResponse {
     late: false,
     firstDirectories: [],
     storeHasCalled: undefined,
+    witnessed: undefined,
   };
 }
 
@@ -1158,6 +1161,9 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
     }
     if (message.storeHasCalled !== undefined) {
       writer.uint32(56).bool(message.storeHasCalled);
+    }
+    if (message.witnessed !== undefined) {
+      Lineage.encode(message.witnessed, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -1231,6 +1237,14 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
             message.storeHasCalled = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.witnessed = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1255,6 +1269,8 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
     message.late = object.late ?? false;
     message.firstDirectories = object.firstDirectories?.map((e) => MemberDirectoryId.fromPartial(e)) || [];
     message.storeHasCalled = object.storeHasCalled ?? undefined;
+    message.witnessed =
+      object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
     return message;
   },
 };
@@ -1381,8 +1397,7 @@ export const MembersService = {
   },
   /**
    * Meet is the handshake in which a starting member presents its data directory to another member before it
-   * votes. It fails with FailedPrecondition DIRECTORY_MISMATCH if another directory is known for the same id,
-   * or DIRECTORY_RESTORED if the directory lacks entries that the member had acknowledged.
+   * votes. It fails with FailedPrecondition DIRECTORY_MISMATCH if another directory is known for the same id.
    */
   meet: {
     path: '/skerry.v1.Members/Meet' as const,
@@ -1415,8 +1430,7 @@ export interface MembersServer extends UntypedServiceImplementation {
   tell: handleUnaryCall<MembersTellRequest, MembersTellResponse>;
   /**
    * Meet is the handshake in which a starting member presents its data directory to another member before it
-   * votes. It fails with FailedPrecondition DIRECTORY_MISMATCH if another directory is known for the same id,
-   * or DIRECTORY_RESTORED if the directory lacks entries that the member had acknowledged.
+   * votes. It fails with FailedPrecondition DIRECTORY_MISMATCH if another directory is known for the same id.
    */
   meet: handleUnaryCall<MembersMeetRequest, MembersMeetResponse>;
 }

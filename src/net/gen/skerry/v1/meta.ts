@@ -247,6 +247,58 @@ export interface ClusterVersion {
   required: number;
 }
 
+/** Run is one start of a server on its data directory. */
+export interface Run {
+  /** A random id. */
+  runId: number;
+  /** The number of the last batch that the Raft log held at the start. */
+  startSequence: number;
+  /** Milliseconds since the Unix epoch. */
+  startedAtMs: number;
+}
+
+/** Lineage is the history of a server's data directory. Other servers remember it to detect old copies. */
+export interface Lineage {
+  /** Identifies the Raft log. A copy of the directory has the same id. */
+  logId: string;
+  /** The most recent runs, oldest first. The last one is the current run. */
+  runs: Run[];
+  /** The current run has synced the batches of the Raft log up to this number. */
+  sequence: number;
+  /** The value of `sequence` when the current run last heard from a server that had accepted it, or 0. */
+  acceptedSequence: number;
+  /** When an administrator last accepted this directory as a restored one, or 0. */
+  restoredAtMs: number;
+}
+
+/** OwnLineage is the content of the file `runs` beside a Raft log. */
+export interface OwnLineage {
+  runs: Run[];
+  restoredAtMs: number;
+  /** The value of the setting accept_restore that was last applied. */
+  restoreName: string;
+  /** If not empty, the evidence that this directory is a copy. */
+  refusal: string;
+}
+
+/** WitnessedLineages is the content of the file `witnessed` beside a Raft log. The keys are host ids. */
+export interface WitnessedLineages {
+  /** The other stores, or the other placement members. */
+  peers: { [key: number]: Lineage };
+  /** The stores that reported to this placement member while it led. */
+  stores: { [key: number]: Lineage };
+}
+
+export interface WitnessedLineages_PeersEntry {
+  key: number;
+  value: Lineage | undefined;
+}
+
+export interface WitnessedLineages_StoresEntry {
+  key: number;
+  value: Lineage | undefined;
+}
+
 function createBaseEpoch(): Epoch {
   return { confVer: 0, version: 0 };
 }
@@ -1555,6 +1607,502 @@ export const ClusterVersion: MessageFns<ClusterVersion> = {
     const message = createBaseClusterVersion();
     message.active = object.active ?? 0;
     message.required = object.required ?? 0;
+    return message;
+  },
+};
+
+function createBaseRun(): Run {
+  return { runId: 0, startSequence: 0, startedAtMs: 0 };
+}
+
+export const Run: MessageFns<Run> = {
+  encode(message: Run, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.runId !== 0) {
+      writer.uint32(8).uint64(message.runId);
+    }
+    if (message.startSequence !== 0) {
+      writer.uint32(16).uint64(message.startSequence);
+    }
+    if (message.startedAtMs !== 0) {
+      writer.uint32(24).uint64(message.startedAtMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Run {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRun();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.runId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startSequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.startedAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Run>): Run {
+    return Run.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Run>): Run {
+    const message = createBaseRun();
+    message.runId = object.runId ?? 0;
+    message.startSequence = object.startSequence ?? 0;
+    message.startedAtMs = object.startedAtMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseLineage(): Lineage {
+  return { logId: '', runs: [], sequence: 0, acceptedSequence: 0, restoredAtMs: 0 };
+}
+
+export const Lineage: MessageFns<Lineage> = {
+  encode(message: Lineage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.logId !== '') {
+      writer.uint32(10).string(message.logId);
+    }
+    for (const v of message.runs) {
+      Run.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.sequence !== 0) {
+      writer.uint32(24).uint64(message.sequence);
+    }
+    if (message.acceptedSequence !== 0) {
+      writer.uint32(32).uint64(message.acceptedSequence);
+    }
+    if (message.restoredAtMs !== 0) {
+      writer.uint32(40).uint64(message.restoredAtMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Lineage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLineage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.logId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.runs.push(Run.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.acceptedSequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.restoredAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Lineage>): Lineage {
+    return Lineage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Lineage>): Lineage {
+    const message = createBaseLineage();
+    message.logId = object.logId ?? '';
+    message.runs = object.runs?.map((e) => Run.fromPartial(e)) || [];
+    message.sequence = object.sequence ?? 0;
+    message.acceptedSequence = object.acceptedSequence ?? 0;
+    message.restoredAtMs = object.restoredAtMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseOwnLineage(): OwnLineage {
+  return { runs: [], restoredAtMs: 0, restoreName: '', refusal: '' };
+}
+
+export const OwnLineage: MessageFns<OwnLineage> = {
+  encode(message: OwnLineage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.runs) {
+      Run.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.restoredAtMs !== 0) {
+      writer.uint32(16).uint64(message.restoredAtMs);
+    }
+    if (message.restoreName !== '') {
+      writer.uint32(26).string(message.restoreName);
+    }
+    if (message.refusal !== '') {
+      writer.uint32(34).string(message.refusal);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OwnLineage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOwnLineage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.runs.push(Run.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.restoredAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.restoreName = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.refusal = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OwnLineage>): OwnLineage {
+    return OwnLineage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OwnLineage>): OwnLineage {
+    const message = createBaseOwnLineage();
+    message.runs = object.runs?.map((e) => Run.fromPartial(e)) || [];
+    message.restoredAtMs = object.restoredAtMs ?? 0;
+    message.restoreName = object.restoreName ?? '';
+    message.refusal = object.refusal ?? '';
+    return message;
+  },
+};
+
+function createBaseWitnessedLineages(): WitnessedLineages {
+  return { peers: {}, stores: {} };
+}
+
+export const WitnessedLineages: MessageFns<WitnessedLineages> = {
+  encode(message: WitnessedLineages, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.peers).forEach(([key, value]: [string, Lineage]) => {
+      WitnessedLineages_PeersEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    globalThis.Object.entries(message.stores).forEach(([key, value]: [string, Lineage]) => {
+      WitnessedLineages_StoresEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessedLineages {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessedLineages();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = WitnessedLineages_PeersEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.peers[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            const entry2 = WitnessedLineages_StoresEntry.decode(reader, reader.uint32());
+            if (entry2.value !== undefined) {
+              message.stores[entry2.key] = entry2.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WitnessedLineages>): WitnessedLineages {
+    return WitnessedLineages.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessedLineages>): WitnessedLineages {
+    const message = createBaseWitnessedLineages();
+    message.peers = (globalThis.Object.entries(object.peers ?? {}) as [string, Lineage][]).reduce(
+      (acc: { [key: number]: Lineage }, [key, value]: [string, Lineage]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = Lineage.fromPartial(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.stores = (globalThis.Object.entries(object.stores ?? {}) as [string, Lineage][]).reduce(
+      (acc: { [key: number]: Lineage }, [key, value]: [string, Lineage]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = Lineage.fromPartial(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseWitnessedLineages_PeersEntry(): WitnessedLineages_PeersEntry {
+  return { key: 0, value: undefined };
+}
+
+export const WitnessedLineages_PeersEntry: MessageFns<WitnessedLineages_PeersEntry> = {
+  encode(message: WitnessedLineages_PeersEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint64(message.key);
+    }
+    if (message.value !== undefined) {
+      Lineage.encode(message.value, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessedLineages_PeersEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessedLineages_PeersEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WitnessedLineages_PeersEntry>): WitnessedLineages_PeersEntry {
+    return WitnessedLineages_PeersEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessedLineages_PeersEntry>): WitnessedLineages_PeersEntry {
+    const message = createBaseWitnessedLineages_PeersEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value !== undefined && object.value !== null ? Lineage.fromPartial(object.value) : undefined;
+    return message;
+  },
+};
+
+function createBaseWitnessedLineages_StoresEntry(): WitnessedLineages_StoresEntry {
+  return { key: 0, value: undefined };
+}
+
+export const WitnessedLineages_StoresEntry: MessageFns<WitnessedLineages_StoresEntry> = {
+  encode(message: WitnessedLineages_StoresEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint64(message.key);
+    }
+    if (message.value !== undefined) {
+      Lineage.encode(message.value, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessedLineages_StoresEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessedLineages_StoresEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WitnessedLineages_StoresEntry>): WitnessedLineages_StoresEntry {
+    return WitnessedLineages_StoresEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessedLineages_StoresEntry>): WitnessedLineages_StoresEntry {
+    const message = createBaseWitnessedLineages_StoresEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value !== undefined && object.value !== null ? Lineage.fromPartial(object.value) : undefined;
     return message;
   },
 };

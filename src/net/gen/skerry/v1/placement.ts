@@ -21,6 +21,7 @@ import {
   Epoch,
   Keyspace,
   Label,
+  Lineage,
   RaftTiming,
   ReplicaRole,
   Shard,
@@ -84,6 +85,8 @@ export interface RegisterStoreRequest {
   supportedVersions: VersionRange | undefined;
   /** The newest generation of the placement group that the store knows (see MemberList). */
   generation?: number | undefined;
+  /** The history of the data directory. Absent in the first registration, and if the store is of 0.3.0. */
+  lineage?: Lineage | undefined;
 }
 
 /** RegisterStoreResponse gives the id. */
@@ -91,6 +94,8 @@ export interface RegisterStoreResponse {
   error: Error | undefined;
   storeId: number;
   clusterId: number;
+  /** With FailedPrecondition DIRECTORY_DUPLICATED: what the leader remembers of the store's data directory. */
+  witnessed?: Lineage | undefined;
 }
 
 /** StoreReport is a store heartbeat. */
@@ -238,6 +243,10 @@ export interface StoreSessionRequest {
   activity?: StoreActivity | undefined;
   /** Range deletes for the audit log. The leader acknowledges them with audited_through. */
   rangeDeletes?: RangeDeleteRecords | undefined;
+  /** The history of the store's data directory, in the first frame. */
+  lineage?: Lineage | undefined;
+  /** The current Lineage.sequence of the store. */
+  logSequence?: number | undefined;
 }
 
 /** RangeDeleteRecords are in the order of their sequences. */
@@ -460,6 +469,8 @@ export interface StoreSessionResponse {
    * each change.
    */
   snapshotBytesPerSecond?: number | undefined;
+  /** As in RegisterStoreResponse. */
+  witnessed?: Lineage | undefined;
   /** From cluster version 6: sent in the first frame and after each change. */
   leaderRankings?: LeaderRankings | undefined;
 }
@@ -1046,6 +1057,7 @@ function createBaseRegisterStoreRequest(): RegisterStoreRequest {
     raftTiming: undefined,
     supportedVersions: undefined,
     generation: undefined,
+    lineage: undefined,
   };
 }
 
@@ -1080,6 +1092,9 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
     }
     if (message.generation !== undefined) {
       writer.uint32(80).uint64(message.generation);
+    }
+    if (message.lineage !== undefined) {
+      Lineage.encode(message.lineage, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -1177,6 +1192,14 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
             message.generation = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.lineage = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1210,12 +1233,14 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
         ? VersionRange.fromPartial(object.supportedVersions)
         : undefined;
     message.generation = object.generation ?? undefined;
+    message.lineage =
+      object.lineage !== undefined && object.lineage !== null ? Lineage.fromPartial(object.lineage) : undefined;
     return message;
   },
 };
 
 function createBaseRegisterStoreResponse(): RegisterStoreResponse {
-  return { error: undefined, storeId: 0, clusterId: 0 };
+  return { error: undefined, storeId: 0, clusterId: 0, witnessed: undefined };
 }
 
 export const RegisterStoreResponse: MessageFns<RegisterStoreResponse> = {
@@ -1228,6 +1253,9 @@ export const RegisterStoreResponse: MessageFns<RegisterStoreResponse> = {
     }
     if (message.clusterId !== 0) {
       writer.uint32(24).uint64(message.clusterId);
+    }
+    if (message.witnessed !== undefined) {
+      Lineage.encode(message.witnessed, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -1269,6 +1297,14 @@ export const RegisterStoreResponse: MessageFns<RegisterStoreResponse> = {
             message.clusterId = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.witnessed = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1289,6 +1325,8 @@ export const RegisterStoreResponse: MessageFns<RegisterStoreResponse> = {
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.storeId = object.storeId ?? 0;
     message.clusterId = object.clusterId ?? 0;
+    message.witnessed =
+      object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
     return message;
   },
 };
@@ -2334,6 +2372,8 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     generation: undefined,
     activity: undefined,
     rangeDeletes: undefined,
+    lineage: undefined,
+    logSequence: undefined,
   };
 }
 
@@ -2378,6 +2418,12 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.rangeDeletes !== undefined) {
       RangeDeleteRecords.encode(message.rangeDeletes, writer.uint32(98).fork()).join();
+    }
+    if (message.lineage !== undefined) {
+      Lineage.encode(message.lineage, writer.uint32(106).fork()).join();
+    }
+    if (message.logSequence !== undefined) {
+      writer.uint32(112).uint64(message.logSequence);
     }
     return writer;
   },
@@ -2501,6 +2547,22 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.rangeDeletes = RangeDeleteRecords.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.lineage = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.logSequence = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2537,6 +2599,9 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
       object.rangeDeletes !== undefined && object.rangeDeletes !== null
         ? RangeDeleteRecords.fromPartial(object.rangeDeletes)
         : undefined;
+    message.lineage =
+      object.lineage !== undefined && object.lineage !== null ? Lineage.fromPartial(object.lineage) : undefined;
+    message.logSequence = object.logSequence ?? undefined;
     return message;
   },
 };
@@ -4443,6 +4508,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     allowances: undefined,
     auditedThrough: undefined,
     snapshotBytesPerSecond: undefined,
+    witnessed: undefined,
     leaderRankings: undefined,
   };
 }
@@ -4481,6 +4547,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.snapshotBytesPerSecond !== undefined) {
       writer.uint32(88).uint64(message.snapshotBytesPerSecond);
+    }
+    if (message.witnessed !== undefined) {
+      Lineage.encode(message.witnessed, writer.uint32(98).fork()).join();
     }
     if (message.leaderRankings !== undefined) {
       LeaderRankings.encode(message.leaderRankings, writer.uint32(162).fork()).join();
@@ -4589,6 +4658,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.snapshotBytesPerSecond = longToNumber(reader.uint64());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.witnessed = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -4636,6 +4713,8 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
         : undefined;
     message.auditedThrough = object.auditedThrough ?? undefined;
     message.snapshotBytesPerSecond = object.snapshotBytesPerSecond ?? undefined;
+    message.witnessed =
+      object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
     message.leaderRankings =
       object.leaderRankings !== undefined && object.leaderRankings !== null
         ? LeaderRankings.fromPartial(object.leaderRankings)

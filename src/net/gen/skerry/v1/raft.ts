@@ -7,7 +7,7 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleBidiStreamingCall, UntypedServiceImplementation } from '@grpc/grpc-js';
-import { Epoch, RaftTiming, Shard } from './meta.js';
+import { Epoch, Lineage, RaftTiming, Shard } from './meta.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -88,6 +88,12 @@ export interface Hello {
   protocolVersion: number;
   /** Absent if the host runs no Raft groups. */
   raftTiming?: RaftTiming | undefined;
+  /** The history of the sender's data directory. Absent on snapshot streams, and if the sender is of 0.3.0. */
+  lineage?: Lineage | undefined;
+  /** What the sender remembers of the receiver's data directory. */
+  witnessed?: Lineage | undefined;
+  /** True in a reply that only explains a refusal. The sender closes the stream after it. */
+  refuses?: boolean | undefined;
 }
 
 /**
@@ -168,6 +174,8 @@ export interface Envelope {
   forwards: ForwardRequest[];
   forwardResponses: ForwardResponse[];
   gone: GoneReplica[];
+  /** The current Lineage.sequence of the sender. */
+  logSequence?: number | undefined;
 }
 
 /**
@@ -776,7 +784,17 @@ export const RaftMessage: MessageFns<RaftMessage> = {
 };
 
 function createBaseHello(): Hello {
-  return { clusterId: 0, fromId: 0, toId: 0, incarnation: 0, protocolVersion: 0, raftTiming: undefined };
+  return {
+    clusterId: 0,
+    fromId: 0,
+    toId: 0,
+    incarnation: 0,
+    protocolVersion: 0,
+    raftTiming: undefined,
+    lineage: undefined,
+    witnessed: undefined,
+    refuses: undefined,
+  };
 }
 
 export const Hello: MessageFns<Hello> = {
@@ -798,6 +816,15 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.raftTiming !== undefined) {
       RaftTiming.encode(message.raftTiming, writer.uint32(50).fork()).join();
+    }
+    if (message.lineage !== undefined) {
+      Lineage.encode(message.lineage, writer.uint32(58).fork()).join();
+    }
+    if (message.witnessed !== undefined) {
+      Lineage.encode(message.witnessed, writer.uint32(66).fork()).join();
+    }
+    if (message.refuses !== undefined) {
+      writer.uint32(72).bool(message.refuses);
     }
     return writer;
   },
@@ -863,6 +890,30 @@ export const Hello: MessageFns<Hello> = {
             message.raftTiming = RaftTiming.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.lineage = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.witnessed = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.refuses = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -889,6 +940,11 @@ export const Hello: MessageFns<Hello> = {
       object.raftTiming !== undefined && object.raftTiming !== null
         ? RaftTiming.fromPartial(object.raftTiming)
         : undefined;
+    message.lineage =
+      object.lineage !== undefined && object.lineage !== null ? Lineage.fromPartial(object.lineage) : undefined;
+    message.witnessed =
+      object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
+    message.refuses = object.refuses ?? undefined;
     return message;
   },
 };
@@ -1581,7 +1637,15 @@ export const GoneReplica: MessageFns<GoneReplica> = {
 };
 
 function createBaseEnvelope(): Envelope {
-  return { hello: undefined, messages: [], beat: undefined, forwards: [], forwardResponses: [], gone: [] };
+  return {
+    hello: undefined,
+    messages: [],
+    beat: undefined,
+    forwards: [],
+    forwardResponses: [],
+    gone: [],
+    logSequence: undefined,
+  };
 }
 
 export const Envelope: MessageFns<Envelope> = {
@@ -1603,6 +1667,9 @@ export const Envelope: MessageFns<Envelope> = {
     }
     for (const v of message.gone) {
       GoneReplica.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.logSequence !== undefined) {
+      writer.uint32(56).uint64(message.logSequence);
     }
     return writer;
   },
@@ -1668,6 +1735,14 @@ export const Envelope: MessageFns<Envelope> = {
             message.gone.push(GoneReplica.decode(reader, reader.uint32()));
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.logSequence = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1691,6 +1766,7 @@ export const Envelope: MessageFns<Envelope> = {
     message.forwards = object.forwards?.map((e) => ForwardRequest.fromPartial(e)) || [];
     message.forwardResponses = object.forwardResponses?.map((e) => ForwardResponse.fromPartial(e)) || [];
     message.gone = object.gone?.map((e) => GoneReplica.fromPartial(e)) || [];
+    message.logSequence = object.logSequence ?? undefined;
     return message;
   },
 };

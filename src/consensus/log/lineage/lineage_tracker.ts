@@ -1,0 +1,166 @@
+import { markReached } from '../../../base/coverage_marks.js';
+import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
+import { judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
+import { type Lineage, OwnLineage, WitnessedLineages } from '../../../net/gen/skerry/v1/meta.js';
+import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
+import { displacedLogMs, logAdvanceMs, witnessSaveMs } from '../limits.js';
+import type { RaftLog } from '../raft_log.js';
+import { type FileLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
+import { Witness } from './witness.js';
+
+const ownName = 'runs';
+const witnessedName = 'witnessed';
+
+export interface LineageOptions extends FileLocation {
+  readonly runtime: Runtime;
+  readonly log: Pick<RaftLog, 'id' | 'syncedSequence' | 'advance'>;
+  /** The name of a restore that an administrator accepts. Each name applies to a directory only once. */
+  readonly acceptRestore?: string | undefined;
+  /** Creates the error with which a copy exits. It adds the remedy to the evidence. */
+  readonly copyError: (evidence: string) => Error;
+  /** Called once if this directory turns out to be a copy. The process must exit. */
+  readonly fatal: (error: Error) => void;
+}
+
+/**
+ * Keeps the lineage of this server's data directory, and its records of other servers (src/model/lineage.ts).
+ * Both are files in the directory of the Raft log, which earlier releases ignore.
+ *
+ * A witness only refuses connections, and returns its record. A server exits only if its own, current lineage
+ * confirms that it is on a copy. A delayed message therefore cannot stop a healthy server.
+ */
+export class LineageTracker {
+  /** The other hosts of this server's Raft groups. */
+  readonly peers: Witness;
+  /** The stores that report to this placement member. */
+  readonly stores: Witness;
+  readonly #options: LineageOptions;
+  readonly #own: OwnLineage;
+  readonly #timers: readonly TimerHandle[];
+  #acceptedSequence = 0;
+  #refusal: Promise<Error> | null = null;
+  #saving: Promise<boolean> | null = null;
+  #displacedLoggedAtMs = -Infinity;
+
+  /**
+   * Begins a run, and resolves after that is durable. Call it before anything else writes to the log.
+   * @throws the result of `copyError` if an earlier run was refused
+   */
+  static async open(options: LineageOptions): Promise<LineageTracker> {
+    const { runtime, logger, log, acceptRestore = '' } = options;
+    const own = decodeUnbounded(OwnLineage, await readCheckedFile(options, ownName));
+    const startedAtMs = Math.max(0, Math.floor(runtime.wallMs()));
+    if (acceptRestore !== '' && acceptRestore !== own.restoreName) {
+      logger.warn({ acceptRestore }, 'accepting this data directory even if it is an old copy');
+      own.restoreName = acceptRestore;
+      own.restoredAtMs = Math.max(own.restoredAtMs + 1, startedAtMs);
+      own.refusal = '';
+    }
+    // Otherwise a supervisor could restart the copy until it reaches only servers that know no better.
+    if (own.refusal !== '') throw options.copyError(own.refusal);
+    const run = { runId: randomInt(runtime, 1, 2 ** 48), startSequence: log.syncedSequence, startedAtMs };
+    own.runs = [...own.runs, run].slice(-lineageRunsMax);
+    await writeCheckedFile(options, ownName, encodeGenerated(OwnLineage, own));
+    const witnessed = decodeUnbounded(WitnessedLineages, await readCheckedFile(options, witnessedName));
+    return new LineageTracker(options, own, witnessed);
+  }
+
+  private constructor(options: LineageOptions, own: OwnLineage, witnessed: WitnessedLineages) {
+    const { runtime, log } = options;
+    this.#options = options;
+    this.#own = own;
+    this.peers = new Witness(runtime, witnessed.peers);
+    this.stores = new Witness(runtime, witnessed.stores);
+    this.#timers = [
+      // Without this, a clone of an idle server could not be distinguished from its restart.
+      runtime.every(logAdvanceMs, () => log.advance()),
+      runtime.every(witnessSaveMs, () => {
+        if (this.#saving === null) void this.save();
+      }),
+    ];
+  }
+
+  /** The position to report to witnesses. Every later run of this directory begins at or after it. */
+  get sequence(): number {
+    return Math.max(0, this.#options.log.syncedSequence - unwitnessedBatches);
+  }
+
+  /** True once this directory is known to be a copy. The server must then communicate no more. */
+  get isRefused(): boolean {
+    return this.#refusal !== null;
+  }
+
+  present(): Lineage {
+    const { runs, restoredAtMs } = this.#own;
+    const { sequence } = this;
+    return { logId: this.#options.log.id, runs, sequence, acceptedSequence: this.#acceptedSequence, restoredAtMs };
+  }
+
+  /** Notes a message from a server that has admitted this run. */
+  noteAccepted(): void {
+    this.#acceptedSequence = this.sequence;
+  }
+
+  /**
+   * Compares this directory with what `witness` remembers of it, and returns whether the two may communicate.
+   * If the directory is a copy, that is recorded and the server fails.
+   */
+  check(witnessed: Lineage | undefined, witness: string): boolean {
+    if (this.isRefused) return false;
+    const { runtime, logger } = this.#options;
+    const verdict = judgeLineage(this.present(), witnessed);
+    if (verdict === 'copy') {
+      this.#refuse(`${witness} has seen this server in a state that the directory lacks`);
+    } else if (verdict === 'displaced' && runtime.nowMs() - this.#displacedLoggedAtMs >= displacedLogMs) {
+      this.#displacedLoggedAtMs = runtime.nowMs();
+      logger.error(
+        { witness },
+        'a copy of this data directory has run in its place; this server is excluded until another server ' +
+          'accepts it: see "Copies of a data directory" in docs/stores.md',
+      );
+    }
+    return verdict === 'continues' || verdict === 'original';
+  }
+
+  /** Ends the start of a server that has been refused. @throws the result of `copyError` */
+  async throwIfRefused(): Promise<void> {
+    if (this.#refusal !== null) throw await this.#refusal;
+  }
+
+  /** Saves the records of other servers, and returns whether they are durable. It never rejects. */
+  async save(): Promise<boolean> {
+    while (this.#saving !== null) await this.#saving;
+    if (!this.peers.hasChanged && !this.stores.hasChanged) return true;
+    this.#saving = this.#writeWitnessed().finally(() => (this.#saving = null));
+    return this.#saving;
+  }
+
+  async close(): Promise<void> {
+    for (const timer of this.#timers) timer.cancel();
+    await this.#refusal;
+    await this.save();
+  }
+
+  async #writeWitnessed(): Promise<boolean> {
+    const content = encodeGenerated(WitnessedLineages, { peers: this.peers.take(), stores: this.stores.take() });
+    try {
+      await writeCheckedFile(this.#options, witnessedName, content);
+      return true;
+    } catch (err) {
+      // The previous records stay valid, so a full disk need not stop the server.
+      this.#options.logger.warn({ err }, 'could not save the log positions of other servers; retrying');
+      this.peers.hasChanged = true;
+      return false;
+    }
+  }
+
+  #refuse(evidence: string): void {
+    const { logger, copyError, fatal } = this.#options;
+    markReached('copy-refused');
+    const content = encodeGenerated(OwnLineage, { ...this.#own, refusal: evidence });
+    this.#refusal = writeCheckedFile(this.#options, ownName, content)
+      .catch((err: unknown) => logger.warn({ err }, 'could not record that this data directory is a copy'))
+      .then(() => copyError(evidence));
+    void this.#refusal.then(fatal);
+  }
+}

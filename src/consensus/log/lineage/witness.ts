@@ -1,0 +1,73 @@
+import type { Runtime } from '../../../base/runtime.js';
+import { markReached } from '../../../base/coverage_marks.js';
+import { currentRunId, judgeLineage } from '../../../model/lineage.js';
+import type { Lineage } from '../../../net/gen/skerry/v1/meta.js';
+import { runAliveMs, witnessedHostsMax } from '../limits.js';
+
+interface WitnessRecord {
+  readonly lineage: Lineage;
+  /** When the lineage last advanced, on the monotonic clock. */
+  advancedAtMs: number;
+}
+
+/** Remembers the lineages of other servers, and decides which of their directories may connect. */
+export class Witness {
+  /** True if a record has changed since the last call to take(). */
+  hasChanged = false;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  /** Ordered by the time of admission. */
+  readonly #records = new Map<number, WitnessRecord>();
+
+  constructor(runtime: Pick<Runtime, 'nowMs'>, saved: Readonly<Record<number, Lineage>>) {
+    this.#runtime = runtime;
+    for (const [hostId, lineage] of Object.entries(saved)) {
+      this.#records.set(Number(hostId), { lineage, advancedAtMs: -Infinity });
+    }
+  }
+
+  /** Returns a copy of the record of a server. */
+  recall(hostId: number): Lineage | undefined {
+    const record = this.#records.get(hostId);
+    return record === undefined ? undefined : { ...record.lineage };
+  }
+
+  /**
+   * Decides about a server that connects, and records its lineage if it is admitted. `isConnected` says
+   * whether a connection with the same id exists. A very recent clone looks like a restart, so it is
+   * `deferred` while the previous run is alive. That run soon advances far enough to expose it.
+   */
+  admit(hostId: number, presented: Lineage, isConnected: boolean): 'admitted' | 'deferred' | 'refused' {
+    const known = this.#records.get(hostId);
+    // A message of the same run may have been overtaken by a later one.
+    if (known !== undefined && currentRunId(known.lineage) === currentRunId(presented)) {
+      this.advance(hostId, currentRunId(presented), presented.sequence);
+      return 'admitted';
+    }
+    const verdict = judgeLineage(presented, known?.lineage);
+    if (verdict === 'copy' || verdict === 'displaced') return 'refused';
+    const nowMs = this.#runtime.nowMs();
+    if (verdict === 'original') markReached('original-replaces-copy');
+    else if (isConnected && known !== undefined && nowMs - known.advancedAtMs < runAliveMs) return 'deferred';
+    this.#records.delete(hostId);
+    const [oldest] = this.#records.keys();
+    if (oldest !== undefined && this.#records.size >= witnessedHostsMax) this.#records.delete(oldest);
+    this.#records.set(hostId, { lineage: { ...presented }, advancedAtMs: nowMs });
+    this.hasChanged = true;
+    return 'admitted';
+  }
+
+  /** Records how far the log of an admitted run has come. */
+  advance(hostId: number, runId: number, sequence: number): void {
+    const record = this.#records.get(hostId);
+    if (record === undefined || sequence <= record.lineage.sequence || currentRunId(record.lineage) !== runId) return;
+    record.lineage.sequence = sequence;
+    record.advancedAtMs = this.#runtime.nowMs();
+    this.hasChanged = true;
+  }
+
+  /** Returns all records, to be saved. */
+  take(): Record<number, Lineage> {
+    this.hasChanged = false;
+    return Object.fromEntries([...this.#records].map(([hostId, { lineage }]) => [hostId, lineage]));
+  }
+}

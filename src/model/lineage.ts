@@ -1,0 +1,68 @@
+import type { Lineage, Run } from '../net/gen/skerry/v1/meta.js';
+
+/**
+ * The rule that detects old and cloned data directories, for stores and placement members alike (INV-73).
+ *
+ * Raft relies on a server's disk to remember its votes and acknowledgements, which a copy has forgotten.
+ * Every start of a server begins a run at the end of its Raft log. The runs form the lineage of the
+ * directory. Other servers, the witnesses, remember the lineage and how far its last run has come.
+ *
+ *     original   run A ──────────●──────────▶ 200 ─ run B ──▶ 260
+ *     copy                   100 └─ run C ──▶
+ *
+ * Run C began at 100, although run A reached 200, so it is on a copy. A witness of any position after 100
+ * can prove that. A record that is out of date proves less, but never contradicts the original.
+ */
+
+/** The runs that a lineage keeps. A witness that has missed all of them compares only the positions. */
+export const lineageRunsMax = 32;
+
+/**
+ * The batches at the end of a log that are not reported to witnesses. Recovery cannot distinguish a corrupt
+ * last batch from a torn write and truncates both, which must not make the directory look like a copy.
+ */
+export const unwitnessedBatches = 1;
+
+/**
+ * - `continues`: the directory has everything that the witness saw.
+ * - `copy`: it is an old copy or a clone, and must never run again.
+ * - `original`: the witness has followed a copy, and must follow this directory instead.
+ * - `displaced`: the witness has followed a copy, and no other server has accepted this directory since the
+ *   two diverged. The copy may have acknowledged writes in its place, so it is excluded until one does.
+ */
+export type LineageVerdict = 'continues' | 'copy' | 'original' | 'displaced';
+
+/** Compares the lineage that a server presents with the one that a witness remembers for the same id. */
+export function judgeLineage(presented: Lineage, witnessed: Lineage | undefined): LineageVerdict {
+  // Another log is not a copy. The directory ids and the replicas' own checks deal with lost disks.
+  if (presented.logId !== witnessed?.logId || presented.restoredAtMs > witnessed.restoredAtMs) return 'continues';
+  const common = presented.runs.findLast((run) => witnessed.runs.some(({ runId }) => runId === run.runId));
+  const [own, other] = [findSuccessor(presented, common), findSuccessor(witnessed, common)];
+  const reached = own?.startSequence ?? presented.sequence;
+  // Without a common run, the older runs were forgotten, or ran a release that did not record them.
+  const isSuccessor = other === undefined || common === undefined;
+  if (isSuccessor && reached >= witnessed.sequence) return 'continues';
+  if (other === undefined || presented.restoredAtMs < witnessed.restoredAtMs) return 'copy';
+  const mayHaveForgotten = Math.max(presented.runs.length, witnessed.runs.length) >= lineageRunsMax;
+  if (common === undefined && mayHaveForgotten) return 'copy';
+  if (own !== undefined && isOnCopy(own, other)) return 'copy';
+  return presented.acceptedSequence > other.startSequence ? 'original' : 'displaced';
+}
+
+/** Returns the run after `common`, or the first run if there is no common one. */
+function findSuccessor({ runs }: Lineage, common: Run | undefined): Run | undefined {
+  return runs[runs.findIndex(({ runId }) => runId === common?.runId) + 1];
+}
+
+/**
+ * Decides which of two successors of one run is on the copy. The original has everything that the run wrote.
+ * If both have, the copy was taken from a stopped server, and the first to start counts as the original.
+ */
+function isOnCopy(run: Run, rival: Run): boolean {
+  const lead = run.startSequence - rival.startSequence;
+  return Math.abs(lead) > unwitnessedBatches ? lead < 0 : run.startedAtMs > rival.startedAtMs;
+}
+
+export function currentRunId({ runs }: Lineage): number {
+  return runs.at(-1)?.runId ?? 0;
+}

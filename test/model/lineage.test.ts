@@ -1,0 +1,57 @@
+import t from 'tap';
+import { judgeLineage, lineageRunsMax, type LineageVerdict } from '../../src/model/lineage.js';
+import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
+import { lineageOf } from './lineages.js';
+
+const at = (sequence: number, lineage: Lineage): Lineage => ({ ...lineage, sequence });
+const accepted = (lineage: Lineage): Lineage => ({ ...lineage, acceptedSequence: lineage.sequence });
+const restored = (restoredAtMs: number, lineage: Lineage): Lineage => ({ ...lineage, restoredAtMs });
+/** A lineage that has forgotten its earlier runs in a crash loop. */
+const looping = (sequence: number): Lineage =>
+  lineageOf(...Array.from({ length: lineageRunsMax }, (_, i) => [100 + i, sequence] as const));
+
+const first = [1, 0] as const;
+const running = at(200, lineageOf(first));
+const restarted = at(260, lineageOf(first, [2, 200]));
+const clone = at(500, lineageOf(first, [3, 100]));
+
+const cases: [string, Lineage, Lineage | undefined, LineageVerdict][] = [
+  ['a server that the witness has never seen', clone, undefined, 'continues'],
+  ['the same run', running, at(150, running), 'continues'],
+  ['a restart at the witnessed position', lineageOf(first, [2, 200]), running, 'continues'],
+  ['restarts that the witness has missed', lineageOf(first, [2, 210], [3, 210], [4, 300]), running, 'continues'],
+  ['a later run that lost its last batch again', lineageOf(first, [2, 200], [3, 199]), running, 'continues'],
+  ['a crash loop that has displaced the witnessed run', looping(200), running, 'continues'],
+  ['a directory that has lost its list of runs', lineageOf([5, 260]), restarted, 'continues'],
+  ['a restored directory that has lost its list of runs', lineageOf([5, 260]), restored(9, restarted), 'continues'],
+  ['a new log under the same id', { ...lineageOf([5, 0]), logId: 'new' }, running, 'continues'],
+  ['a restore that an administrator accepted', restored(9, clone), restarted, 'continues'],
+
+  ['a copy that lacks one witnessed batch', lineageOf(first, [3, 199]), running, 'copy'],
+  ['a copy that has since written more than the original', accepted(clone), running, 'copy'],
+  ['a copy from before the last restart', accepted(clone), restarted, 'copy'],
+  ['a copy of the stopped server', lineageOf(first, [3, 200]), restarted, 'copy'],
+  ['a copy with a batch that a power cut took from the original', lineageOf(first, [3, 201]), restarted, 'copy'],
+  ['a copy in a crash loop', looping(100), running, 'copy'],
+  ['a copy from before all runs that the witness knows', clone, at(900, looping(800)), 'copy'],
+  ['a copy from a release without lineages', lineageOf([3, 100]), at(200, lineageOf([2, 150])), 'copy'],
+  ['a machine whose memory was restored too', at(150, running), running, 'copy'],
+  ['a copy from before an accepted restore', accepted(restarted), restored(9, clone), 'copy'],
+  ['a copy from after an accepted restore', restored(9, clone), restored(9, running), 'copy'],
+
+  ['a running original, after a clone', accepted(running), clone, 'original'],
+  ['a restarted original, after a clone', accepted(restarted), clone, 'original'],
+  ['an original, after a clone of the stopped server', accepted(restarted), lineageOf(first, [3, 200]), 'original'],
+  [
+    'an original, after a clone without lineage',
+    accepted(lineageOf([2, 150])),
+    at(500, lineageOf([3, 100])),
+    'original',
+  ],
+  ['an original that no server has accepted since', { ...running, acceptedSequence: 100 }, clone, 'displaced'],
+  ['a delayed message of an earlier run', accepted(at(199, running)), restarted, 'displaced'],
+];
+
+for (const [name, presented, witnessed, verdict] of cases) {
+  t.equal(judgeLineage(presented, witnessed), verdict, `${name}: ${verdict}`);
+}
