@@ -43,7 +43,8 @@ async function afterCrash(stage: readonly Buffer[] | null, corrupt: Corruption =
     world.shard(2, [1, 2, 3], { startKey: Buffer.from('m') }),
   );
   await world.write(await world.leaderOf(1), [set('a', '1')]);
-  await world.clock.advance(1_000);
+  // An apply that is still pending would overwrite the record below.
+  await world.clock.advance(2_000);
   const { engine, disk, store } = world.store(3);
   const { shard, applied } = must(store.replicas.machine(1), 'a replica');
   if (stage !== null) {
