@@ -50,7 +50,10 @@ export class ShardReports {
   /** When each unresponsive replica stopped responding, by shard and replica. */
   readonly #silent = new Map<number, Map<number, number>>();
   #cursor: IterableIterator<ShardStateMachine> | null = null;
-  /** Shards that were reported with a lagging replica. A move waits for the report that it has caught up. */
+  /**
+   * Shards that are checked at the short interval. A move waits for the report that a lagging replica has
+   * caught up. A silent replica may be healthy, if each report comes just after its activity flag is reset.
+   */
   readonly #catchingUp = new Set<number>();
 
   constructor(replicas: Replicas, runtime: Pick<Runtime, 'nowMs'>) {
@@ -129,7 +132,7 @@ export class ShardReports {
     }
   }
 
-  /** Checks the progress of the shards that had a lagging replica. It is cheap when there are none. */
+  /** Checks the progress of the shards with a lagging or silent replica. It is cheap when there are none. */
   checkCatchingUp(): void {
     let left = Math.min(this.#catchingUp.size, catchingUpShardsMax);
     for (const shardId of this.#catchingUp) {
@@ -138,10 +141,16 @@ export class ShardReports {
       const machine = this.#replicas.machine(shardId);
       const group = this.#replicas.group(shardId);
       if (machine === undefined || group?.isLeader() !== true) continue;
-      if (this.#reported.get(shardId)?.print === fingerprint(this.#report(machine, group)))
-        this.#catchingUp.add(shardId);
-      else this.#dirty.add(shardId);
+      const report = this.#report(machine, group);
+      if (this.#reported.get(shardId)?.print !== fingerprint(report)) this.#dirty.add(shardId);
+      else if (this.#isUnsettled(shardId, report)) this.#catchingUp.add(shardId);
     }
+  }
+
+  /** Whether a replica of the shard lags, or is silent but does not count as down yet. */
+  #isUnsettled(shardId: number, { progress }: ShardReport): boolean {
+    const silent = this.#silent.get(shardId);
+    return progress.some(({ replicaId, pending, down }) => pending || (!down && silent?.has(replicaId) === true));
   }
 
   /** The changes since the last call, for at most `limit` shards. The rest stays pending. */
@@ -168,7 +177,7 @@ export class ShardReports {
         if (known?.print === print && !resized && !this.#loads.hasChanged(shardId)) continue;
         this.#reported.set(shardId, { print, size });
         this.#unreported.delete(shardId);
-        if (report.progress.some((p) => p.pending)) this.#catchingUp.add(shardId);
+        if (this.#isUnsettled(shardId, report)) this.#catchingUp.add(shardId);
         else this.#catchingUp.delete(shardId);
         delta.shards.push({ ...report, ...this.#loads.report(shardId) });
       } else {
@@ -244,6 +253,7 @@ export class ShardReports {
     const nowMs = this.#runtime.nowMs();
     const sinceMs = silent?.get(replicaId);
     if (sinceMs !== undefined) return nowMs - sinceMs;
+    this.#catchingUp.add(shardId);
     if (silent === undefined) this.#silent.set(shardId, new Map([[replicaId, nowMs]]));
     else silent.set(replicaId, nowMs);
     return 0;

@@ -15,6 +15,7 @@ type Progress = GroupStatus['progress'][number];
 class LedShards {
   readonly learnerMatch = new Map<number, number>();
   version = 1;
+  isFollowerActive = true;
 
   constructor(count: number) {
     for (let shardId = 1; shardId <= count; shardId++) this.learnerMatch.set(shardId, 0);
@@ -43,7 +44,7 @@ class LedShards {
       replicaId,
       match,
       state: match === 0 ? 'snapshot' : 'replicate',
-      recentActive: true,
+      recentActive: replicaId !== 2 || this.isFollowerActive,
       learner: replicaId === 3,
     });
     return [of(1, 9), of(2, 9), of(3, this.learnerMatch.get(shardId) ?? 0)];
@@ -79,6 +80,28 @@ t.test('a replica that caught up is reported once, at the next short interval', 
   t.notOk(reports.pending);
   t.end();
 });
+
+for (const responds of [true, false]) {
+  t.test(
+    `a replica that is inactive at every report ${responds ? 'but responds in between is up' : 'and in between is down'}`,
+    (t) => {
+      const led = new LedShards(1);
+      led.learnerMatch.set(1, 9);
+      let nowMs = 0;
+      const reports = new ShardReports(led.replicas(), { nowMs: () => nowMs });
+      reports.reset();
+      let isDown = false;
+      for (; nowMs <= 10_000; nowMs += 100) {
+        led.isFollowerActive = responds && nowMs % 1_000 >= 200;
+        if (nowMs % 1_000 === 0) reports.checkProgress();
+        reports.checkCatchingUp();
+        isDown ||= reports.take(10).shards.some(({ progress }) => progress.some(({ down }) => down));
+      }
+      t.equal(isDown, !responds);
+      t.end();
+    },
+  );
+}
 
 t.test('each check covers a limited number of shards, and the next continues with the rest', (t) => {
   const led = new LedShards(catchingUpShardsMax + 10);
