@@ -37,7 +37,7 @@ export function placementRegistry(member: PlacementMember): Registry {
   leaderGauge('shards_under_replicated', 'Shards with fewer healthy voters than required', (work) =>
     work.view.isWarmedUp() ? countUnhealthyShards(work.view).underReplicated : 0,
   );
-  leaderGauge('quarantined_replicas', 'Corrupt replicas that are waiting to be replaced', ({ view }) =>
+  leaderGauge('quarantined_replicas', 'Corrupt or contradicted replicas that are waiting to be replaced', ({ view }) =>
     [...view.state.stores.all()].reduce((sum, { storeId }) => sum + (view.report(storeId)?.quarantinedCount ?? 0), 0),
   );
   leaderGauge('scrub_running', 'Shards whose replicas are being compared', ({ scrubber }) => scrubber.checksRunning);

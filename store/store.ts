@@ -73,6 +73,7 @@ export class Store {
     await store.addresses.load();
     await store.catalog.load();
     await store.replicas.leaderRanks.load();
+    await store.replicas.contradictions.load();
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
     await store.logRetention.load();
@@ -258,6 +259,10 @@ export class Store {
         onRemoved: (groupId, replicaId) => this.#staleReplicas.queryPlacement(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
           this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is corrupt'),
+        contradicted: (groupId, replicaId, error) => {
+          this.replicas.quarantineContradicted(groupId, replicaId, error);
+          parts.onContradiction?.(error);
+        },
         forwarded: (_fromHost, payload) => this.kv.forwarded(payload),
         fatal: (error) => this.#fail(error),
       },
@@ -276,6 +281,7 @@ export class Store {
       diskFull: !this.diskWatch.acceptsReplicas,
       fsyncP99Us: Math.round(raftLog.stats().syncMsP99 * 1_000),
       quarantined: this.#reports.quarantined(),
+      contradicted: this.#reports.contradicted(),
       quarantinedCount: this.replicas.quarantinedCount,
       diskStalled,
       accelerated: this.replicas.engine.isAccelerated,

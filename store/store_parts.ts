@@ -43,6 +43,8 @@ export interface StoreParts extends Pick<
   readonly slowRequestMs?: number;
   /** The expiry of a certificate that is overdue for renewal, in milliseconds since the Unix epoch, or 0. */
   readonly certificateExpiresAtMs?: () => number;
+  /** Called after a replica was quarantined for a contradiction. The simulator fails on it. */
+  readonly onContradiction?: (error: Error) => void;
   /** Called once on a fatal error. Nothing is acknowledged afterwards, and the process must exit. */
   readonly fatal: (error: Error) => void;
 }

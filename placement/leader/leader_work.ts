@@ -282,7 +282,7 @@ export class LeaderWork {
   #heartbeat(storeId: number, report: StoreReport): void {
     for (const shardId of this.view.storeHeartbeat(storeId, report)) this.planner.shardChanged(shardId);
     // A quarantined replica receives no Raft messages, so it cannot learn of its removal from its group.
-    this.#inspectHeld(storeId, report.quarantined);
+    this.#inspectHeld(storeId, [...report.quarantined, ...report.contradicted]);
   }
 
   /** Called after the initial frames of a session. The store may lack shards that are being created. */

@@ -16,6 +16,7 @@ const plainTexts = {
   unhealthy: 'not all of its replicas are up-to-date voters',
   hot: 'moving it would leave the target store with more load than the source',
   unsettled: 'not all stores have reported to this placement leader yet',
+  contradiction: 'it may have the only copy of acknowledged writes, so an administrator must remove it',
   noIds: 'no ids are available yet',
 } as const;
 

@@ -253,9 +253,13 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     if (clockErrorS !== 0) add(`has a clock that is ${Math.abs(clockErrorS)} s ${isAhead} the others`, 'timedatectl');
     if (report.clock !== undefined && view.isConnected(storeId)) found.push(...findClockIssues(storeId, report.clock));
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
-    if (report.quarantinedCount > 0) {
-      const replicas = plural(report.quarantinedCount, 'replica');
-      add(`has ${replicas} that lost data`, 'skerry operator list');
+    const lostCount = report.quarantinedCount - report.contradicted.length;
+    if (lostCount > 0) add(`has ${plural(lostCount, 'replica')} that lost data`, 'skerry operator list');
+    const [first] = report.contradicted;
+    if (first !== undefined) {
+      const replicas = `${plural(report.contradicted.length, 'replica')} with a contradicting history`;
+      const risk = 'which may have the only copy of acknowledged writes';
+      add(`has ${replicas}, ${risk}: see docs/stores.md`, `skerry shard why ${first.shardId}`);
     }
   }
   return found;

@@ -59,6 +59,12 @@ export const storeStates: Readonly<Record<StoredStoreState, StoreState>> = {
 /** How many reports a store may miss before no new changes are started on it. */
 const missedReportsMax = 2;
 
+interface QuarantinedReplica {
+  readonly storeId: number;
+  readonly shardId: number;
+  readonly isContradicted: boolean;
+}
+
 /**
  * The placement leader's view of the cluster: the replicated state plus the stores' reports, which are not
  * replicated. A new leader starts with the shard leaders that it mirrored. The view does no I/O, and its time
@@ -78,7 +84,7 @@ export class ClusterView {
   readonly #firstSeenMs = new Map<number, number>();
   readonly #statuses = new Map<number, ShardStatus>();
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
-  readonly #quarantined = new Map<number, { readonly storeId: number; readonly shardId: number }>();
+  readonly #quarantined = new Map<number, QuarantinedReplica>();
   readonly #use = new StoreUsage();
   readonly #clocks = new WallClocks();
   readonly #disks = new DiskPressure();
@@ -133,16 +139,19 @@ export class ClusterView {
     this.#observations.set(storeId, { report, atMs: this.#now, sessionEndedAtMs: null });
     this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
-    const named = new Set(report.quarantined.map((r) => r.replicaId));
+    const reported = [...report.quarantined, ...report.contradicted];
+    const named = new Set(reported.map((r) => r.replicaId));
+    const contradicted = new Set(report.contradicted.map((r) => r.replicaId));
     const changed: number[] = [];
     for (const [replicaId, at] of this.#quarantined) {
       if (at.storeId !== storeId || named.has(replicaId)) continue;
       this.#quarantined.delete(replicaId);
       changed.push(at.shardId);
     }
-    for (const { shardId, replicaId } of report.quarantined) {
-      if (this.#quarantined.has(replicaId)) continue;
-      this.#quarantined.set(replicaId, { storeId, shardId });
+    for (const { shardId, replicaId } of reported) {
+      const isContradicted = contradicted.has(replicaId);
+      if (this.#quarantined.get(replicaId)?.isContradicted === isContradicted) continue;
+      this.#quarantined.set(replicaId, { storeId, shardId, isContradicted });
       changed.push(shardId);
     }
     return changed;
@@ -154,9 +163,14 @@ export class ClusterView {
     if (observation !== undefined) observation.sessionEndedAtMs ??= this.#now;
   }
 
-  /** Whether the replica lost data. It then neither votes nor serves requests, and must be replaced. */
+  /** Whether the replica lost data or was contradicted. It then neither votes nor serves requests. */
   isQuarantined(replicaId: number): boolean {
     return this.#quarantined.has(replicaId);
+  }
+
+  /** Returns a replica that may have the only copy of some writes. Only an administrator may remove it. */
+  findContradicted({ replicas }: ShardRecord): ShardRecord['replicas'][number] | undefined {
+    return replicas.find(({ replicaId }) => this.#quarantined.get(replicaId)?.isContradicted === true);
   }
 
   /** Records a shard report. Returns whether the route changed, and whether the descriptor must be logged. */

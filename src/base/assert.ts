@@ -9,10 +9,11 @@
  *   which every program uses to lock a data directory.
  *
  * Assertions stay enabled in production. A violated invariant terminates the process, because a store that
- * continued could lose an acknowledged write (see docs/internals/design.md).
+ * continued could lose an acknowledged write (see docs/internals/design.md). The exception is a violation
+ * that another replica's message causes in the Raft core, which stops only that replica (Peer.stepRemote).
  */
 
-/** A violated invariant. Only the outermost handler catches it, and terminates the process. */
+/** A violated invariant. The outermost handler catches it, and terminates the process. */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }

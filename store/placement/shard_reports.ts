@@ -107,9 +107,17 @@ export class ShardReports {
 
   /** The replicas that lost data, up to the limit per report. The others follow once these are replaced. */
   quarantined(): HeldReplica[] {
-    const lost = [...this.#replicas.quarantined()].map(heldReplica);
+    const { contradictions } = this.#replicas;
+    const lost = [...this.#replicas.quarantined()].filter((one) => !contradictions.has(one.replicaId)).map(heldReplica);
     const early = [...this.#replicas.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
     return [...lost, ...early].slice(0, quarantinedReportedMax);
+  }
+
+  /** These are not among quarantined(), because placement replaces those, and so would delete their data. */
+  contradicted(): HeldReplica[] {
+    const { contradictions } = this.#replicas;
+    const kept = [...this.#replicas.quarantined()].filter(({ replicaId }) => contradictions.has(replicaId));
+    return kept.slice(0, quarantinedReportedMax).map(heldReplica);
   }
 
   /** Checks the progress and load of the next slice of led shards, and marks those that need a report. */

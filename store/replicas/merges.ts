@@ -82,7 +82,10 @@ export class Merges implements MergeHost<ShardStateMachine> {
     if (local.kind === 'reserved') return 'later';
     const { machine } = local;
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') return 'never';
-    if (machine.phase !== 'installing' && machine.applied.index >= into.index) return 'ownPass';
+    if (machine.phase !== 'installing' && machine.applied.index >= into.index) {
+      // A source with a forked history can have passed that index without preparing this merge.
+      return isPreparedFor(machine, source, into) ? 'ownPass' : 'never';
+    }
     if (local.kind === 'quarantined') return 'never';
     this.#replicas.group(source.shardId)?.learnCommit(into.index, into.term);
     return 'later';
@@ -90,15 +93,9 @@ export class Merges implements MergeHost<ShardStateMachine> {
 
   takeSource(source: Shard, into: MergingInto): ShardStateMachine {
     const machine = this.#replicas.held(source.shardId)?.machine;
-    const isWaiting = machine?.phase === 'normal' && machine.shard.merge?.into?.index === into.index;
     assert(
-      machine !== undefined && isWaiting,
-      `INV-46: shard ${source.shardId} stays on this store until it is merged into its target`,
-    );
-    const { startKey, endKey } = machine.shard;
-    assert(
-      Buffer.compare(startKey, source.startKey) === 0 && Buffer.compare(endKey, source.endKey) === 0,
-      'INV-46: the range of a source does not change after its merge is prepared',
+      machine !== undefined && isPreparedFor(machine, source, into),
+      `INV-46: shard ${source.shardId} stays on this store, with the same range, until it is merged into its target`,
     );
     assert(machine.applied.index >= into.index, 'INV-46: a source has applied all of its writes when it is absorbed');
     this.#replicas.retire(machine);
@@ -126,4 +123,10 @@ export class Merges implements MergeHost<ShardStateMachine> {
   installed(absorbed: readonly ShardStateMachine[]): void {
     Promise.all(absorbed.map((machine) => this.#replicas.forget(machine))).catch(this.#replicas.fail);
   }
+}
+
+function isPreparedFor({ phase, shard }: ShardStateMachine, source: Shard, into: MergingInto): boolean {
+  const hasRange =
+    Buffer.compare(shard.startKey, source.startKey) === 0 && Buffer.compare(shard.endKey, source.endKey) === 0;
+  return phase === 'normal' && shard.merge?.into?.index === into.index && hasRange;
 }

@@ -10,6 +10,7 @@ import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaDataLostError } from '../../src/consensus/host/replica/prepare_log.js';
+import { CommittedConflictError } from '../../src/consensus/raft/committed_conflict.js';
 import { type Message, MsgType } from '../../src/consensus/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
@@ -21,6 +22,7 @@ import {
   snapshotsLoadingMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
+import { Contradictions } from './contradictions.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges } from './held_ranges.js';
@@ -44,7 +46,7 @@ type ReplicaEntry =
   | { readonly kind: 'arriving'; readonly replicaId: number }
   /** Reserved for a replica whose peer is about to be started. */
   | { readonly kind: 'reserved'; readonly replicaId: number }
-  /** It has lost votes, log entries or applied data. It must neither vote nor serve. */
+  /** It has lost votes, log entries or applied data, or was contradicted. It must neither vote nor serve. */
   | { readonly kind: 'quarantined'; readonly replicaId: number; readonly machine: ShardStateMachine }
   | { readonly kind: 'tombstone'; readonly replicaId: number };
 
@@ -104,7 +106,7 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  * corruption marker is durable and missing entries and staged files stay missing. It therefore cannot return,
  * and its log is dropped only when it becomes a tombstone. Corrupt rows are the exception, since they are
  * detected only when they are read again. Until then the replica may vote, because votes depend only on its
- * log.
+ * log. A replica whose history is contradicted is quarantined too, but not replaced (contradictions.ts).
  *
  * A replica's record is written to the engine before its peer runs, and synced before the peer responds to
  * anything. (The child of a split is an exception, because replaying the split recreates it.) A tombstone
@@ -117,6 +119,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly leaderRanks: LeaderRanks;
+  readonly contradictions: Contradictions;
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -142,6 +145,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.storeId = options.storeId;
     this.engine = options.engine;
     this.leaderRanks = new LeaderRanks(options.engine);
+    this.contradictions = new Contradictions(options.engine);
     this.fail = options.fatal;
     this.takeChecksum = options.onChecksumRequest;
     this.locksChanged = options.locksChanged;
@@ -184,7 +188,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     return held?.replicaId === replicaId ? held.machine : undefined;
   }
 
-  /** Replicas that lost data to corruption. */
+  /** Replicas that lost data to corruption, or were contradicted. */
   *quarantined(): IterableIterator<ShardStateMachine> {
     for (const entry of this.#entries.present.values()) if (entry.kind === 'quarantined') yield entry.machine;
   }
@@ -212,6 +216,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     // The store may have begun to stop while the record was written. Its next start loads the replica.
     if (this.#multi.isClosed) return;
     const { shardId, replicaId } = machine;
+    if (this.contradictions.has(replicaId)) {
+      this.addQuarantined(machine, 'it has committed entries that its leader lacked');
+      return;
+    }
     this.#entries.set(shardId, {
       kind: 'running',
       replicaId,
@@ -245,6 +253,15 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#setQuarantined(entry.machine, reason);
   }
 
+  /** Quarantines a replica whose history another replica has contradicted. Its peer has already stopped. */
+  quarantineContradicted(shardId: number, replicaId: number, error: Error): void {
+    // A replica that waits for its first snapshot has no data to keep, so placement may replace it.
+    if (this.findLocalMachine(shardId, replicaId)?.phase !== 'uninitialized') {
+      this.contradictions.add(replicaId, error instanceof CommittedConflictError).catch(this.fail);
+    }
+    this.quarantine(shardId, replicaId, error.message);
+  }
+
   /** Adds a replica found on disk that cannot be started, because its data is lost. */
   addQuarantined(machine: ShardStateMachine, reason: string): void {
     this.ranges.set(machine.shard);
@@ -255,7 +272,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const { shardId, replicaId } = machine;
     const { logger } = this.#options;
     markReached('replica-quarantined');
-    logger.error({ shardId, replicaId, reason }, 'a replica lost data; it is quarantined until it is replaced');
+    const message = this.contradictions.has(replicaId)
+      ? 'a replica contradicts its group; it is quarantined, and its data is kept'
+      : 'a replica lost data; it is quarantined until it is replaced';
+    logger.error({ shardId, replicaId, reason }, message);
     this.#entries.set(shardId, { kind: 'quarantined', replicaId, machine });
     this.#options.changed(shardId);
   }
@@ -356,6 +376,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#entries.set(shardId, { kind: 'tombstone', replicaId });
     this.#claims.delete(shardId);
     this.#options.changed(shardId);
+    this.contradictions.delete(replicaId).catch(this.fail);
   }
 
   held(shardId: number): LocalReplicaState | undefined {

@@ -14,6 +14,7 @@ import { checkSplit } from './split_checker.js';
  */
 export const checkers: readonly (readonly [name: string, check: Checker])[] = [
   ['joint', checkJoint],
+  ['contradiction', checkContradiction],
   ['learners', checkLearners],
   ['replicas', checkReplicas],
   ['labels', checkLabels],
@@ -44,6 +45,14 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
 
 /** The result for every shard without a leader. */
 export const leaderless: CheckResult = blocked('elect-leader', 'its group has to elect a leader', { kind: 'noLeader' });
+
+/** Blocks all later checkers, because any of their repairs could remove the contradicted replica. */
+function checkContradiction({ view }: PlanningContext, shard: ShardRecord): CheckResult {
+  const replica = view.findContradicted(shard);
+  if (replica === undefined) return healthy;
+  const reason = `the replica on store ${replica.storeId} contradicts its group`;
+  return blocked('replace-contradicted-replica', reason, { kind: 'contradiction' });
+}
 
 /** Leaves an abandoned joint configuration, which tolerates fewer failures than either of its halves. */
 function checkJoint(_context: PlanningContext, shard: ShardRecord): CheckResult {

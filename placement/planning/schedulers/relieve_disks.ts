@@ -42,6 +42,7 @@ function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>
 function isMovable({ view, operators }: PlanningContext, shard: ShardRecord, fromStoreId: number): boolean {
   const { shardId, replicas } = shard;
   if (operators.moveBlocker(shardId, view.nowMs) !== null || view.findLiveLeader(shardId) === undefined) return false;
+  if (view.findContradicted(shard) !== undefined) return false;
   return replicas.every(({ replicaId, storeId, role }) =>
     storeId === fromStoreId
       ? role === ReplicaRole.VOTER

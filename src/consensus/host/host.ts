@@ -295,6 +295,11 @@ export interface HostCallbacks {
    * until it is dropped.
    */
   dataLost?(groupId: number, replicaId: number): void;
+  /**
+   * Called when a replica was stopped because a message contradicts its history. Its log remains. Without
+   * this callback, a contradiction is fatal to the host.
+   */
+  contradicted?(groupId: number, replicaId: number, error: Error): void;
   /** Serves a request that another host forwarded. */
   forwarded(fromHost: number, payload: Buffer): Promise<Buffer>;
   /** Called when the disk or the engine fails. The process must acknowledge nothing more and exit. */

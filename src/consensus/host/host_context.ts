@@ -74,8 +74,8 @@ export interface HostContext extends MultiRaftConfig {
   closed: boolean;
   /** Schedules a turn of the host, unless one is scheduled. */
   wake(): void;
-  /** Stops a group whose log is corrupt. */
-  quarantine(groupId: number): void;
+  /** Stops a group whose data is corrupt, or whose history another replica has contradicted. */
+  quarantine(groupId: number, contradiction?: Error): void;
   /** Latches the failure and reports it once. */
   fail(error: unknown): void;
 }

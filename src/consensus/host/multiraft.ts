@@ -224,12 +224,16 @@ export class MultiRaft<Result = unknown> {
     return added?.replicaId === to ? added : null;
   };
 
-  /** Stops a group that lost data in the log or the engine. The log keeps its `damaged` mark. */
-  #quarantine(groupId: number): void {
+  /** Stops a group that lost data or was contradicted. The log keeps its entries and its `damaged` mark. */
+  #quarantine(groupId: number, contradiction?: Error): void {
     const peer = this.#peers.get(groupId);
     if (peer === undefined) return;
-    this.#host.logger.error({ groupId }, 'the data of a group is corrupt; stopping its replica');
     void this.stopGroup(groupId);
+    if (contradiction !== undefined) {
+      this.#host.callbacks.contradicted?.(groupId, peer.replicaId, contradiction);
+      return;
+    }
+    this.#host.logger.error({ groupId }, 'the data of a group is corrupt; stopping its replica');
     this.#host.callbacks.dataLost?.(groupId, peer.replicaId);
   }
 
@@ -272,7 +276,7 @@ export class MultiRaft<Result = unknown> {
       criticalBacklogBytes: 0,
       failed: false,
       closed: false,
-      quarantine: (groupId) => this.#quarantine(groupId),
+      quarantine: (groupId, contradiction) => this.#quarantine(groupId, contradiction),
       wake: () => this.#parts.turn.wake(),
       fail: (error) => {
         if (host.failed || host.closed) {

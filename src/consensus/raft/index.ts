@@ -48,7 +48,8 @@
  * ## Invariants
  *
  * docs/internals/invariants.md lists INV-1 to INV-16 and the code that enforces them. The parts that a single
- * replica can check are asserted in production.
+ * replica can check are asserted in production. If step() throws AssertionError, the message contradicts this
+ * replica's history, and the host must not use the RawNode again.
  *
  * ## Safeguards against known Raft bugs
  *

@@ -24,6 +24,8 @@ export class StoreMachine extends Machine {
   advertiseAddress = this.name;
   #directoryId = this.#newDirectoryId();
   #incarnation = 0;
+  /** Replicas contradict each other only after a bug, or after a fault that replaces this handler. */
+  onContradiction = (error: Error): void => this.environment.unexpected(error);
 
   /** With an empty disk, the machine registers as a new store. */
   override loseDisk(): void {
@@ -79,6 +81,7 @@ export class StoreMachine extends Machine {
       diskReserveBytes,
       // A low threshold lets shards hibernate between two operations.
       raft: { hibernateAfterTicks: 4 },
+      onContradiction: (error) => this.onContradiction(error),
       fatal: this.fatal(runtime),
     });
     const recovery = placementRecoveryService({

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { checkAgainstCommitted, CommittedConflictError } from '../../../src/consensus/raft/committed_conflict.js';
 import { CoreLog } from '../../../src/consensus/raft/log/core_log.js';
 import type { LogEntry } from '../../../src/consensus/raft/message.js';
 import { normal, voters } from './support/group.js';
@@ -164,5 +165,24 @@ void t.test('a leader appends at the end of its log and nowhere else (Raft §5.3
   t.throws(() => log.append(normal(1, 4)), /at the end/);
   log.append(normal(1, 3));
   t.equal(log.lastIndex(), 3);
+  t.end();
+});
+
+void t.test('a leader that cannot have the committed entries is detected, even below a snapshot', (t) => {
+  const log = logOf([], 0);
+  log.restore({ index: 5, term: 2, confState: voters(1) });
+  log.appendFromLeader(5, 2, [normal(3, 6), normal(4, 7)]);
+  log.commitTo(6);
+  const conflicts = (index: number): number[] =>
+    [1, 2, 3, 4].filter((term) => {
+      try {
+        checkAgainstCommitted(log, index, term);
+        return false;
+      } catch (error) {
+        if (error instanceof CommittedConflictError) return true;
+        throw error;
+      }
+    });
+  t.strictSame([4, 5, 6, 7, 9].map(conflicts), [[4], [1, 3, 4], [1, 2, 4], [1, 2], [1, 2]]);
   t.end();
 });

@@ -1,4 +1,4 @@
-import { assert } from '../../../base/assert.js';
+import { assert, AssertionError } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { isMember } from '../../raft/confchange/conf_state.js';
 import { decodeConfChange, type ConfChange } from '../../raft/confchange/conf_change.js';
@@ -292,10 +292,21 @@ export class Peer<Result> implements Group<Result>, Replica {
   /** Steps the core. If that produces at most a response, the group does not become dirty. */
   #step(fromHost: number, message: Message): void {
     this.#learnHost(message.from, fromHost);
-    this.core.step(message);
+    this.stepRemote(message);
+    if (this.stopped) return;
     // The response must say whether this replica hibernates, which is decided during the turn.
     if (this.hibernation.isHibernationRequested) this.#markDirty();
     else this.#sendOrMarkDirty();
+  }
+
+  /** A failed assertion here shows a forked history. It concerns only this group, so the host goes on. */
+  stepRemote(message: Message): void {
+    try {
+      this.core.step(message);
+    } catch (error) {
+      if (!(error instanceof AssertionError) || this.#host.callbacks.contradicted === undefined) throw error;
+      this.#host.quarantine(this.groupId, error);
+    }
   }
 
   /** Sends the core's messages directly if it has no other work. Otherwise leaves everything to the turn. */
@@ -405,8 +416,9 @@ export class Peer<Result> implements Group<Result>, Replica {
 
   run(): void {
     this.dirty = false;
+    // The offer of a snapshot can stop the replica too.
+    const offered = this.stopped ? null : this.storage.offerStaged();
     if (this.stopped) return;
-    const offered = this.storage.offerStaged();
     this.#checkLeadershipChange();
     const queued = this.#proposals?.queued;
     if (queued !== undefined && queued.length > 0) this.#parts.apply.expect(this, queued);

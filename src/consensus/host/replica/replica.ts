@@ -64,6 +64,8 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   /** Reports whether sending a snapshot to another replica succeeded. */
   snapshotReported(replicaId: number, ok: boolean): void;
   unreachable(replicaId: number): void;
+  /** Steps the core with another replica's message, which may stop this replica. */
+  stepRemote(message: Message): void;
   /** Reports that this replica's data or log is corrupt. */
   reportCorruption(): void;
   /** Returns true if the replica has no work that needs ticks (INV-64), ignoring disconnected members. */

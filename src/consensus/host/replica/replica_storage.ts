@@ -122,7 +122,7 @@ export class ReplicaStorage implements RaftStorage {
     const staged = this.#staged;
     const peer = this.#peer;
     if (staged === null || peer.applyJobs > 0 || this.#installing !== null) return null;
-    if (this.#parts.receiver.isAccepted(staged.head)) peer.core.step(staged.head.message);
+    if (this.#parts.receiver.isAccepted(staged.head)) peer.stepRemote(staged.head.message);
     return staged;
   }
 

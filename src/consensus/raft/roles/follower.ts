@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
+import { checkAgainstCommitted } from '../committed_conflict.js';
 import { stepDropped, stepOk, type Core, type Handler } from '../core.js';
 import { maybeCampaign } from '../election.js';
 import { isMember, normalConfState } from '../confchange/conf_state.js';
@@ -32,6 +33,9 @@ export const handleAppend: Handler = (core, m) => {
   const { log } = core;
   if (m.index < log.commit) {
     markReached('append-below-commit-index');
+    // If the last of these entries that is committed here matches, so do all before it (Raft §5.3).
+    const overlap = Math.min(m.entries.length, log.commit - m.index);
+    checkAgainstCommitted(log, m.index + overlap, m.entries[overlap - 1]?.term ?? m.logTerm);
     // Committed entries always match the leader's, so the leader can continue from the commit index.
     core.acknowledge(m.from, log.commit, m.context);
     return stepOk;
@@ -39,6 +43,7 @@ export const handleAppend: Handler = (core, m) => {
   const last = log.appendFromLeader(m.index, m.logTerm, m.entries);
   if (last === null) {
     markReached('append-rejected');
+    checkAgainstCommitted(log, m.index, m.logTerm);
     rejectAppend(core, m);
     return stepOk;
   }
@@ -99,6 +104,7 @@ export const handleSnapshot: Handler = (core, m) => {
 /** Returns true if the snapshot replaced the log and the configuration. */
 function restore(core: Core, snapshot: SnapshotMeta): boolean {
   const { log } = core;
+  checkAgainstCommitted(log, snapshot.index, snapshot.term);
   if (snapshot.index <= log.commit) return false;
   if (log.matchesTerm(snapshot.index, snapshot.term)) {
     // The log already has everything that the snapshot has.

@@ -136,7 +136,7 @@ export const handleReadRequest: Handler = (core, m) => {
   return stepOk;
 };
 
-/** Two leaders in one term violate election safety (Raft §5.2), which is fatal (INV-1, INV-2). */
+/** Two leaders in one term violate election safety (Raft §5.2), which stops the replica (INV-1, INV-2). */
 export const twoLeaders: Handler = (core, m) => {
   assert(false, `raft: ${String(m.from)} and ${String(core.id)} both lead term ${String(core.term)}`);
 };

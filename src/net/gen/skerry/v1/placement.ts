@@ -144,6 +144,11 @@ export interface StoreReport {
   rates?: RateReport | undefined;
   /** True if the store's engine uses the native accelerator. */
   accelerated?: boolean | undefined;
+  /**
+   * Quarantined replicas whose history contradicts that of another replica. They may have the only copy of
+   * acknowledged writes, so they are not in `quarantined`, but count in quarantined_count.
+   */
+  contradicted: HeldReplica[];
 }
 
 /** RateReport lists the recent requests to keyspaces with a rate limit. */
@@ -1356,6 +1361,7 @@ function createBaseStoreReport(): StoreReport {
     clock: undefined,
     rates: undefined,
     accelerated: undefined,
+    contradicted: [],
   };
 }
 
@@ -1429,6 +1435,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.accelerated !== undefined) {
       writer.uint32(320).bool(message.accelerated);
+    }
+    for (const v of message.contradicted) {
+      HeldReplica.encode(v!, writer.uint32(330).fork()).join();
     }
     return writer;
   },
@@ -1630,6 +1639,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.accelerated = reader.bool();
             continue;
           }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.contradicted.push(HeldReplica.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1681,6 +1698,7 @@ export const StoreReport: MessageFns<StoreReport> = {
     message.rates =
       object.rates !== undefined && object.rates !== null ? RateReport.fromPartial(object.rates) : undefined;
     message.accelerated = object.accelerated ?? undefined;
+    message.contradicted = object.contradicted?.map((e) => HeldReplica.fromPartial(e)) || [];
     return message;
   },
 };
