@@ -1,4 +1,5 @@
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
+import { realNowMs } from '../src/base/real_time.js';
 
 /** Node.js records the time between two timers, so an idle event loop shows this interval as its delay. */
 const sampleIntervalMs = 20;
@@ -18,7 +19,7 @@ export class EventLoopLag {
 
   constructor(
     monitor: (options: { resolution: number }) => Delays = monitorEventLoopDelay,
-    nowMs: () => number = () => performance.now(),
+    nowMs: () => number = realNowMs,
   ) {
     this.#delays = monitor({ resolution: sampleIntervalMs });
     this.#delays.enable();
