@@ -397,3 +397,6 @@ export const writeWindowExtraOps = { ordinary: 0, deletion: 64, upkeep: 4_096 } 
 
 /** The event loop delay in the metrics is measured in windows of at least this length. */
 export const lagWindowMs = 60_000;
+
+/** A failed start reports its error after this time, even if a hung disk keeps the store from closing. */
+export const failedStartCloseMsMax = 5_000;

@@ -4,6 +4,7 @@ import type { AuthResult, Credentials } from '../src/access/authenticator.js';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
+import { within } from '../src/base/runtime.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
@@ -21,6 +22,7 @@ import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
+import { failedStartCloseMsMax } from './limits.js';
 import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
@@ -119,7 +121,7 @@ export class StoreServer {
     try {
       await this.#startAll();
     } catch (error) {
-      await this.close();
+      await within(this.#runtime, failedStartCloseMsMax, this.close());
       throw error;
     }
   }

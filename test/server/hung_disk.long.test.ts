@@ -2,7 +2,11 @@ import { type ChildProcessWithoutNullStreams, execFileSync, spawn, spawnSync } f
 import { once } from 'node:events';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { silentLogger } from '../../src/base/logger.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { storeConfigSchema } from '../../store/store_config.js';
+import { StoreServer } from '../../store/store_server.js';
+import { assertRejects } from '../support/assertions.js';
 import { ended } from '../tools/cli/support/run_skerry.js';
 import { testDirectory } from '../support/test_directory.js';
 
@@ -60,4 +64,13 @@ await t.test('process 1 exits after a fatal error, before it has noticed the sta
   t.match((await ended(server)).stderr, /as meant/);
   if ('execve' in process) t.equal(server.exitCode, 1);
   else t.not(server.exitCode, 0);
+});
+
+await t.test('a store whose start fails reports the error even if it cannot close', async (t) => {
+  // The start fails before the store uses either address.
+  const dataDir = testDirectory(t, { identity: 'corrupt' });
+  const config = storeConfigSchema.parse({ dataDir, address: '127.0.0.1:0', placement: ['127.0.0.1:1'] });
+  const server = new StoreServer({ config, logger: silentLogger, fatal: (error) => t.threw(error) });
+  server.close = () => new Promise(() => undefined);
+  await assertRejects(t, server.start(), { message: /identity is corrupt/ });
 });
