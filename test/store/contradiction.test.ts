@@ -16,7 +16,8 @@ async function start(t: Test) {
   await clock.resolve(client.set('a', '1'));
   await clock.advance(2_000);
   const found: string[] = [];
-  for (const machine of cluster.stores) machine.onContradiction = ({ message }) => void found.push(message);
+  // The simulator fails on whatever arrives here, so these tests also show that it notices a contradiction.
+  cluster.environment.unexpected = ({ message }) => void found.push(message);
   const machines = [...must(whole.store(0).store, 'a store').replicas.machines()];
   const { shardId } = must(
     machines.find(({ shard }) => shard.startKey.length === 0),
@@ -73,6 +74,7 @@ t.test('a replica whose committed entry the leader lacks is kept until an admini
   t.ok(must(peerOn(follower), 'a new replica').replicaId > replicaId);
   t.notOk(follower.store?.replicas.contradictions.has(replicaId));
   t.equal(await findings(), '');
+  t.equal(found.length, 1, 'no process has exited');
 });
 
 t.test('a leader that a follower or another leader contradicts stops until its store restarts', async (t) => {

@@ -24,8 +24,6 @@ export class StoreMachine extends Machine {
   advertiseAddress = this.name;
   #directoryId = this.#newDirectoryId();
   #incarnation = 0;
-  /** Replicas contradict each other only after a bug, or after a fault that replaces this handler. */
-  onContradiction = (error: Error): void => this.environment.unexpected(error);
 
   /** With an empty disk, the machine registers as a new store. */
   override loseDisk(): void {
@@ -81,7 +79,8 @@ export class StoreMachine extends Machine {
       diskReserveBytes,
       // A low threshold lets shards hibernate between two operations.
       raft: { hibernateAfterTicks: 4 },
-      onContradiction: (error) => this.onContradiction(error),
+      // No injected fault excuses a contradiction, although the store survives it.
+      onContradiction: (error) => this.environment.unexpected(error),
       fatal: this.fatal(runtime),
     });
     const recovery = placementRecoveryService({
