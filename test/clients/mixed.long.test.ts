@@ -1,9 +1,8 @@
-import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { type AdminClient, connect } from '../../src/client/index.js';
+import { packageRoot } from '../../src/base/package_root.js';
+import type { AdminClient } from '../../src/client/index.js';
 import type { ShardStatus } from '../../src/net/gen/skerry/v1/admin.js';
-import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import {
   changeShard,
   clusterFor,
@@ -14,24 +13,12 @@ import {
   shardsOf,
   storesOf,
 } from '../cluster/support.js';
-import { goClientRoot, runGo, skipWithoutGo } from './go_toolchain.js';
+import { skipWithoutGo } from './go_toolchain.js';
 import { MixedLoad } from './mixed_load.js';
-import { python, pythonClientRoot, skipWithoutPython } from './python_toolchain.js';
-import { type ClientWorker, JavaScriptWorker, spawnWorker } from './workers.js';
+import { skipWithoutPython } from './python_toolchain.js';
+import { startWorkers } from './workers.js';
 
 const options = { skip: skipWithoutGo || skipWithoutPython };
-
-async function startWorkers(cluster: LocalCluster): Promise<ClientWorker[]> {
-  const goWorker = join(cluster.dataDir, 'worker');
-  await runGo(['build', '-o', goWorker, './internal/worker'], goClientRoot);
-  const pythonPath = `PYTHONPATH=${join(pythonClientRoot, 'src')}`;
-  const args = [cluster.placement, 'default'];
-  return [
-    spawnWorker('Go', [goWorker, ...args]),
-    spawnWorker('Python', ['env', pythonPath, python, join(pythonClientRoot, 'tools', 'worker.py'), ...args]),
-    new JavaScriptWorker(await connect(cluster.connection)),
-  ];
-}
 
 /** The range of hashes that a shard covers. */
 function hashesOf({ route }: ShardStatus): { start: number; end: number } {
@@ -64,7 +51,7 @@ t.test('Go, Python and JavaScript share keys and a lock while stores fail and sh
   const cluster = await clusterFor(t, { stores: 4, placementFlags: ['--balance', 'false'] });
   await cluster.withAdmin((admin) => admin.createKeyspace('default', { shards: 2, wait: true }));
   const storeIds = cluster.stores.map(({ ready }) => must(ready.storeId, 'a store id'));
-  const workers = await startWorkers(cluster);
+  const workers = await startWorkers(cluster, packageRoot);
   const load = new MixedLoad(workers);
   try {
     await load.advance(t, 'in a healthy cluster');

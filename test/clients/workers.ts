@@ -1,11 +1,15 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
 import { must } from '../../src/base/assert.js';
-import { type Kv, type Lock, SkerryError } from '../../src/client/index.js';
+import { connect, type Kv, type Lock, SkerryError } from '../../src/client/index.js';
 import { revisionNumber } from '../../src/client/kv/entry.js';
 import { revisionText } from '../../src/net/wire/row_codec.js';
+import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
+import { runGo } from './go_toolchain.js';
+import { python } from './python_toolchain.js';
 
 /*
  * One interface for the clients of all languages. A worker in another language is a process that reads
@@ -47,6 +51,19 @@ export interface ClientWorker {
   call(request: WorkerRequest): Promise<WorkerResponse>;
   /** @throws Error if the worker has failed */
   close(): Promise<void>;
+}
+
+/** Starts the Go and Python workers of the package at `root`, and one with the current JavaScript client. */
+export async function startWorkers(cluster: LocalCluster, root: string): Promise<ClientWorker[]> {
+  const goWorker = join(cluster.dataDir, 'worker');
+  await runGo(['build', '-o', goWorker, './internal/worker'], join(root, 'clients/go'));
+  const pythonPath = `PYTHONPATH=${join(root, 'clients/python/src')}`;
+  const args = [cluster.placement, 'default'];
+  return [
+    spawnWorker('Go', [goWorker, ...args]),
+    spawnWorker('Python', ['env', pythonPath, python, join(root, 'clients/python/tools/worker.py'), ...args]),
+    new JavaScriptWorker(await connect(cluster.connection)),
+  ];
 }
 
 export function spawnWorker(language: string, [command = '', ...args]: readonly string[]): ClientWorker {

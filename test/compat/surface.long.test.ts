@@ -57,6 +57,7 @@ const changedMessages: Readonly<Record<Release, readonly string[]>> = {
   '4643a14e': [],
   '919ebc38': [],
   '317fdd80': [],
+  '6c698baf': [],
 };
 
 let current: Promise<Surface> | null = null;

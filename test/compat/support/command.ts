@@ -14,7 +14,7 @@ type Arguments = string | readonly string[];
 const commandPauseMs = 400;
 
 /** Starts Node.js without inherited Skerry settings, which could point at another cluster. */
-function startNode(args: readonly string[], environment: Environment, cwd?: string): ChildProcess {
+export function startNode(args: readonly string[], environment: Environment = {}, cwd?: string): ChildProcess {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('SKERRY_'));
   const env = { ...Object.fromEntries(inherited), ...environment };
   return spawn(process.execPath, args, { env, cwd, stdio: ['ignore', 'pipe', 'pipe'] });

@@ -1,16 +1,22 @@
 import { deepStrictEqual as same } from 'node:assert/strict';
+import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { must } from '../../../src/base/assert.js';
+import { ended } from '../../tools/cli/support/run_skerry.js';
 import { eventually } from '../../cluster/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
-import { collect, runNode } from './command.js';
+import { collect, startNode } from './command.js';
 
 /** Runs crashing_client.ts in a new keyspace that is named after the crash point. Returns its output. */
 async function crashClient(user: ClusterUser, point: 'lock' | 'prepared' | 'committed'): Promise<string> {
   await user.createKeyspace(point, '--split-key', 'm');
   const script = fileURLToPath(new URL('crashing_client.js', import.meta.url));
-  const { signal, stdout, stderr } = await runNode([script, user.root, JSON.stringify(user.options), point]);
-  same(signal, 'SIGKILL', `the client did not reach its crash point: ${stderr}`);
-  return stdout.toString().trim();
+  const child = startNode([script, user.root, JSON.stringify(user.options), point]);
+  const exit = ended(child);
+  const printed = once(must(child.stdout, 'an output'), 'data');
+  const first = await Promise.race([printed, exit]);
+  if (!Array.isArray(first)) throw new Error(`the client did not reach its crash point: ${first.stderr}`);
+  return String(first[0]).trim();
 }
 
 function interruptedWrite(name: string, point: 'prepared' | 'committed', expected: readonly string[]): Fixture {

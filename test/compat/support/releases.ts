@@ -23,6 +23,7 @@ export const releases = {
   '4643a14e': { commit: '4643a14e7793e5f45a1aa8b2b78bc6aa17732087', clusterVersion: 1 },
   '919ebc38': { commit: '919ebc38f7a107496170f87070ea11c7d71fd856', clusterVersion: 3 },
   '317fdd80': { commit: '317fdd80e005410e1305ecdd65c942c75ca8490b', clusterVersion: 4 },
+  '6c698baf': { commit: '6c698bafa2670efe97c8e88c8520519e6b2e481a', clusterVersion: 6 },
 } as const;
 export type Release = keyof typeof releases;
 
@@ -54,16 +55,20 @@ export function requiresRelease(release: Release): { readonly skip: string | fal
 
 /** Returns the root directory of a built release. */
 export function buildRelease(release: Release): Promise<string> {
-  const { commit } = releases[release];
+  const { commit, clusterVersion } = releases[release];
   const buildConfig = buildConfigOf(release);
-  return buildOnce(`releases/${release}`, [commit, buildConfig, ...sources], async (root) => {
+  // The servers of these releases run from bundles, and the releases include the Go and Python clients.
+  const isBundled = clusterVersion >= 6;
+  const paths = isBundled ? [...sources, 'scripts', 'clients'] : sources;
+  return buildOnce(`releases/${release}`, [commit, buildConfig, ...paths], async (root) => {
     const archive = join(root, 'source.tar');
-    await run('git', ['-C', packageRoot, 'archive', '--output', archive, commit, ...sources]);
+    await run('git', ['-C', packageRoot, 'archive', '--output', archive, commit, ...paths]);
     await run('tar', ['-xf', archive, '-C', root]);
     rmSync(archive);
     writeFileSync(join(root, 'tsconfig.release.json'), buildConfig);
     const compiler = join(packageRoot, 'node_modules/@typescript/native/bin/tsc');
     await run(process.execPath, [compiler, '-p', join(root, 'tsconfig.release.json')]);
+    if (isBundled) await run(process.execPath, ['scripts/bundle.js'], { cwd: root });
   });
 }
 

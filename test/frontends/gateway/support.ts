@@ -106,7 +106,7 @@ export class Caller {
   readonly #metadata = new Metadata();
   readonly #keyspace: string;
 
-  constructor(t: Test, address: string, options: CallerOptions = {}) {
+  constructor(t: { teardown(close: () => void): void }, address: string, options: CallerOptions = {}) {
     const channel = { 'grpc.use_local_subchannel_pool': 1, 'grpc.enable_http_proxy': 0, ...options.channel };
     this.#client = new Client(address, options.credentials ?? credentials.createInsecure(), channel);
     this.#keyspace = options.keyspace ?? '';
