@@ -6,7 +6,7 @@ import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended, type Ended } from '../tools/cli/support/run_skerry.js';
 import { registryEnv } from '../support/registry_env.js';
-import { runSetupCommand } from '../support/setup_command.js';
+import { installerEnv, runSetupCommand } from '../support/setup_command.js';
 
 /** Creates empty projects and installs the packages into them as a user would. */
 export class Projects {
@@ -46,8 +46,7 @@ export class Projects {
 
   /** Runs a command that downloads packages, and asserts that it succeeds. */
   async install(t: Test, directory: string, [installer = '', ...args]: readonly string[]): Promise<void> {
-    const settings = { npm_config_audit: 'false', npm_config_fund: 'false', npm_config_prefer_offline: 'true' };
-    await this.succeeds(t, directory, installer, args, { ...registryEnv, ...settings });
+    await this.succeeds(t, directory, installer, args, installerEnv);
   }
 
   run(cwd: string, command: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Ended> {
