@@ -87,7 +87,7 @@ async function checkAllButLint() {
     const warnings = ['-Wall', '-Wextra', '-Wpedantic', '-Wconversion', '-Werror'];
     await check('C++', [compiler, ...flags, '-fsyntax-only', ...warnings, acceleratorSource]);
   } else {
-    console.log(`skipped          C++ of the accelerator: ${obstacle}`);
+    console.log(`SKIPPED: the check of the accelerator's C++: ${obstacle}`);
   }
   await check('protos', ['npx', 'buf', 'lint']);
   // The compiler reuses the results of the last build for the files that have not changed.

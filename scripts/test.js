@@ -1,15 +1,20 @@
 // Runs the compiled test files, and ends with a line that counts the tests: N passed, N failed.
-//   node scripts/test.js            the quick tier, to run before each commit
-//   node scripts/test.js --all      both tiers
-//   node scripts/test.js --long     only the long tier
-//   node scripts/test.js raft kv    the files of both tiers whose path contains one of the words
-// Files whose names end in .long.test.ts form the long tier. JOBS=N runs a fixed number of processes at a
-// time, and ISOLATE=1 gives each file a process of its own.
-import { existsSync, readdirSync } from 'node:fs';
+//   node scripts/test.js               the quick tier, to run before each commit
+//   node scripts/test.js --long        the long files of .ci/run
+//   node scripts/test.js --part NAME   a part of the nightly tier (test_tiers.js)
+//   node scripts/test.js --all         all tiers
+//   node scripts/test.js raft kv       the files of all tiers whose path contains one of the words
+// --changed keeps only the files that the uncommitted changes can affect, and --list prints the files instead
+// of running them. JOBS=N runs a fixed number of processes at a time, ISOLATE=1 gives each file a process of
+// its own, and FAIL_ON_SKIP=1 counts a skipped test as a failure, unless its reason contains EXPECTED_SKIPS.
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { listChangedFiles, selectAffected } from './test_affected.js';
 import { runInProcess } from './test_process.js';
-import { groupFiles, idleCoreMeter, isLong, runGroups } from './test_scheduler.js';
+import { groupFiles, idleCoreMeter, runGroups } from './test_scheduler.js';
+import { findTier, isInPart, isLong, nightlyParts } from './test_tiers.js';
 
 const root = 'dist/test';
 /**
@@ -19,11 +24,14 @@ const root = 'dist/test';
 const cpuSecondsBudget = { quick: 8, long: 90 };
 const summaryCharactersMax = 600;
 
+const sourceOf = (path) => path.replace(/^dist\//, '').replace(/\.js$/, '.ts');
+
 /** Returns the compiled test files that still have a source. A deleted test leaves its output in dist. */
 function testFiles() {
   const names = existsSync(root) ? readdirSync(root, { recursive: true }) : [];
-  const hasSource = (path) => existsSync(path.replace(/^dist\//, '').replace(/\.js$/, '.ts'));
-  return names.map((name) => join(root, name)).filter((path) => path.endsWith('.test.js') && hasSource(path));
+  return names
+    .map((name) => join(root, name))
+    .filter((path) => path.endsWith('.test.js') && existsSync(sourceOf(path)));
 }
 
 const results = [];
@@ -38,28 +46,64 @@ function report(result) {
   for (const { title, details } of failures) console.log(`\nFAILED: ${title}\n${details}\n`);
 }
 
-const jobs = process.env.JOBS ? Number(process.env.JOBS) : undefined;
-if (jobs !== undefined && !(Number.isInteger(jobs) && jobs > 0)) {
-  console.error(`JOBS must be a positive integer, not "${process.env.JOBS}"`);
+function exitWithUsageError(message) {
+  console.error(message);
   process.exit(2);
 }
 
-const words = process.argv.slice(2).filter((word) => !['--all', '--long'].includes(word));
+function readNumber(variable) {
+  const text = process.env[variable] ?? '';
+  if (text === '') return undefined;
+  return /^[1-9]\d*$/.test(text)
+    ? Number(text)
+    : exitWithUsageError(`${variable} must be a positive integer, not "${text}"`);
+}
+
+function readArguments() {
+  const flag = { type: 'boolean' };
+  const options = { all: flag, long: flag, changed: flag, list: flag, part: { type: 'string' } };
+  try {
+    return parseArgs({ options, allowPositionals: true });
+  } catch (error) {
+    return exitWithUsageError(`${error.message.split('. ')[0]}; scripts/test.js begins with its options`);
+  }
+}
+
+const jobs = readNumber('JOBS');
+const { values: flags, positionals: words } = readArguments();
+if (flags.part !== undefined && !Object.hasOwn(nightlyParts, flags.part)) {
+  exitWithUsageError(`there is no nightly part "${flags.part}"; the parts are ${Object.keys(nightlyParts).join(', ')}`);
+}
+const isQuickTier = !flags.all && !flags.long && flags.part === undefined && words.length === 0;
+
 function isWanted(path) {
-  if (process.argv.includes('--long') && !isLong(path)) return false;
-  if (words.length > 0) return words.some((word) => path.includes(word));
-  return process.argv.includes('--all') || process.argv.includes('--long') || !isLong(path);
+  if (words.length > 0 && !words.some((word) => path.includes(word))) return false;
+  if (flags.part !== undefined) return isInPart(path, flags.part);
+  if (flags.long) return findTier(path) === 'long';
+  return !isQuickTier || findTier(path) === 'quick';
 }
-const wanted = testFiles().filter(isWanted);
+let wanted = testFiles().filter(isWanted);
 if (wanted.length === 0) {
-  console.error(existsSync(root) ? `no test file matches ${words.join(' ')}` : 'nothing is built: run npm run build');
-  process.exit(2);
+  exitWithUsageError(
+    existsSync(root) ? `no test file matches ${words.join(' ')}` : 'nothing is built: run npm run build',
+  );
 }
+if (flags.changed) wanted = selectAffected(wanted, listChangedFiles());
+if (flags.list) {
+  // The write is synchronous, so that a pipe receives the whole list before the exit.
+  writeFileSync(1, wanted.map((path) => `${findTier(path)} ${sourceOf(path)}\n`).join(''));
+  process.exit(0);
+}
+
+const seed = readNumber('NIGHTLY_SEED') ?? 1;
+const partEnv = nightlyParts[flags.part]?.env?.(seed);
+if (partEnv !== undefined) console.log(`To repeat this run: NIGHTLY_SEED=${seed} .ci/nightly ${flags.part}`);
+const env = { ...(isQuickTier ? {} : { ALL_ROUNDS: '1' }), ...partEnv };
 
 const beginMs = performance.now();
 const measureIdleCores = idleCoreMeter();
 const groups = process.env.ISOLATE ? wanted.map((file) => [file]) : groupFiles(wanted);
-await runGroups(groups, (files) => runInProcess(files, report), { jobs });
+await runGroups(groups, (files) => runInProcess(files, report, env), { jobs });
 
 const sum = (field) => results.reduce((total, result) => total + result[field], 0);
 const seconds = ((performance.now() - beginMs) / 1000).toFixed(0);
@@ -73,7 +117,15 @@ for (const { name, cpuSeconds } of results.toSorted((a, b) => b.cpuSeconds - a.c
     console.log(`Above the budget of ${budget} s of CPU: ${formatSeconds(cpuSeconds)} s  ${name}`);
 }
 const failures = results.flatMap((result) => result.failures);
-for (const skip of results.flatMap((result) => result.skips)) console.log(`SKIPPED: ${skip}`);
+const expectedSkips = process.env.EXPECTED_SKIPS ?? '';
+for (const skip of results.flatMap((result) => result.skips)) {
+  const isExpected = expectedSkips !== '' && skip.includes(expectedSkips);
+  if (process.env.FAIL_ON_SKIP === '1' && !isExpected) failures.push({ title: skip, details: 'it was skipped' });
+  else console.log(`SKIPPED: ${skip}`);
+}
+if (isQuickTier && process.env.ALL_ROUNDS !== '1') {
+  console.log('The heaviest files ran only their first rounds. ALL_ROUNDS=1 adds the others, as .ci/run does.');
+}
 // The start of the details is repeated, because CI systems often keep only the end of the output.
 for (const { title, details } of failures) {
   console.log(

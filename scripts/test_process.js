@@ -106,12 +106,12 @@ class FileResult {
 }
 
 /** Calls `report` with the result of each file. After a failure, the remaining files get a new process. */
-export async function runInProcess(files, report) {
+export async function runInProcess(files, report, env) {
   const isShared = files.length > 1;
   const child = spawn(
     process.execPath,
     [...v8Flags, '--import', script('test_setup.js'), isShared ? script('test_host.js') : files[0]],
-    { stdio: ['ignore', 'pipe', 'pipe'], env: { ...testEnv, SKERRY_TEST_FILES: files.join('\n') } },
+    { stdio: ['ignore', 'pipe', 'pipe'], env: { ...testEnv, ...env, SKERRY_TEST_FILES: files.join('\n') } },
   );
   const timer = setTimeout(() => child.kill('SIGKILL'), killSecondsMax * 1000);
   const waiting = [...files];
@@ -134,5 +134,5 @@ export async function runInProcess(files, report) {
   const [code, signal] = await once(child, 'close');
   clearTimeout(timer);
   report(result.end(cpuSeconds - cpuAtStart, code === 0 ? undefined : (signal ?? `exit code ${code}`)));
-  if (waiting.length > 0) await runInProcess(waiting, report);
+  if (waiting.length > 0) await runInProcess(waiting, report, env);
 }

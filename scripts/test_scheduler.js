@@ -1,6 +1,7 @@
 // Decides which test files share a process, and when each process starts. Many files mostly wait for timeouts
 // and elections, and others keep every core busy, so the number of processes follows the measured CPU use.
 import { cpus } from 'node:os';
+import { isLong } from './test_tiers.js';
 
 /** This many processes always run. */
 const jobsMin = 2;
@@ -38,8 +39,6 @@ const isolatedFiles = [
   // It checks which modules its process has loaded.
   '/store/startup_modules.',
 ];
-
-export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);
 
 /**
  * Divides the files into groups that each run in one process. The same files always give the same groups, so

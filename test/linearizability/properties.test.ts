@@ -6,6 +6,7 @@ import { isLinearizable, runRegister, smallHistories } from './support.js';
 import { statesPerKeyMax } from './limits.js';
 import { checkKey } from './wgl.js';
 import { checkZones, zonesApply } from './zones.js';
+import { furtherTest, rounds } from '../support/rounds.js';
 
 const allKinds: readonly Call['kind'][] = ['get', 'exists', 'set', 'delete', 'swap'];
 
@@ -23,7 +24,7 @@ void t.test('histories of an atomic register are linearizable', async () => {
       const { verdict } = checkHistory(runRegister(run));
       if (verdict.kind !== 'ok') throw new Error(JSON.stringify(verdict, null, 1));
     }),
-    { numRuns: 500 },
+    { numRuns: rounds(500) },
   );
 });
 
@@ -35,7 +36,7 @@ void t.test('the search agrees with the definition on small histories of every k
       seen[verdict.kind]++;
       return (verdict.kind === 'ok') === isLinearizable(history);
     }),
-    { numRuns: 4000 },
+    { numRuns: rounds(4000) },
   );
   t.ok(seen.ok > 200 && seen.violation > 200, `both verdicts were drawn often: ${JSON.stringify(seen)}`);
   t.equal(seen.unknown, 0);
@@ -61,7 +62,7 @@ void t.test('a register history with one read changed gets the verdict that the 
       seen[verdict.kind]++;
       return (verdict.kind === 'ok') === isLinearizable(history);
     }),
-    { numRuns: 1500 },
+    { numRuns: rounds(1500) },
   );
   t.ok(seen.ok > 100 && seen.violation > 100, `both verdicts were drawn often: ${JSON.stringify(seen)}`);
 });
@@ -75,7 +76,7 @@ void t.test('zones, search and definition agree on registers of unique values', 
       seen[zones]++;
       return zones === checkKey('k', history).verdict.kind && (zones === 'ok') === isLinearizable(history);
     }),
-    { numRuns: 6000 },
+    { numRuns: rounds(6000) },
   );
   t.ok(seen.ok > 300 && seen.violation > 300, `both verdicts were drawn often: ${JSON.stringify(seen)}`);
 });
@@ -97,7 +98,7 @@ void t.test('zones and search agree on long register histories with a read chang
       seen[zones]++;
       return zones === checkKey('k', history).verdict.kind;
     }),
-    { numRuns: 300 },
+    { numRuns: rounds(300) },
   );
   t.ok(seen.ok > 3 && seen.violation > 50, `both verdicts were drawn: ${JSON.stringify(seen)}`);
 });
@@ -110,11 +111,12 @@ void t.test('zones do not apply to repeated values, deletes and swaps', async (t
   t.notOk(zonesApply(runRegister({ ...run, values: null, kinds: ['get', 'swap'] })));
 });
 
-void t.test(
+furtherTest(
+  t,
   'a key with 1,000 operations by ten clients and dozens of open ones is decided in a bounded search',
   async (t) => {
     const counts: number[] = [];
-    for (let seed = 1; seed <= 10; seed++) {
+    for (let seed = 1; seed <= rounds(10); seed++) {
       const run = { seed, operations: 1000, clients: 10, values: null, kinds: allKinds, lostResponses: 0.05 };
       const history = runRegister(run);
       const { verdict, states } = checkHistory(history);

@@ -10,6 +10,7 @@ import { SimWorld } from '../client/support/sim_world.js';
 import { keyspaceName } from '../sim/workload.js';
 import { assertMatch } from '../support/assertions.js';
 import { startWholeCluster } from './support/whole_cluster.js';
+import { furtherTest } from '../support/rounds.js';
 
 /** Repeats `step` with a pause, for a span of virtual time. */
 async function repeat(world: SimWorld, forMs: number, pauseMs: number, step: (n: number) => Promise<unknown>) {
@@ -23,7 +24,7 @@ async function newestSlowRequest(world: SimWorld, admin: AdminClient): Promise<S
   return must((await admin.listSlowRequests()).requests[0], 'a slow request');
 }
 
-t.test('ranks shards and keys, and shows a key only to a user who may read it', async (t) => {
+furtherTest(t, 'ranks shards and keys, and shows a key only to a user who may read it', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const kv = await guarded.connect('app', guarded.adminToken);
@@ -72,7 +73,7 @@ t.test('ranks shards and keys, and shows a key only to a user who may read it', 
   t.equal(await guarded.outcome(() => reader.listSlowRequests()), 'PERMISSION_DENIED');
 });
 
-t.test('a slow request names its phase and its cause', async (t) => {
+furtherTest(t, 'a slow request names its phase and its cause', async (t) => {
   const world = await SimWorld.start({});
   const admin = await world.resolve(world.cluster.admin());
   const shardId = must(world.shardIds()[0], 'a shard');
@@ -177,7 +178,7 @@ t.test('a new placement leader gets the slow requests again, each once', async (
   t.strictSame(await list(), ['z', 'a']);
 });
 
-t.test('shards report a light load, and no load once it has stopped', async (t) => {
+furtherTest(t, 'shards report a light load, and no load once it has stopped', async (t) => {
   const world = await SimWorld.start({});
   const admin = await world.resolve(world.cluster.admin());
   const shardId = must(world.shardIds()[0], 'a shard');

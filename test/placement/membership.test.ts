@@ -13,6 +13,7 @@ import {
 } from '../../placement/limits.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
+import { rounds } from '../support/rounds.js';
 
 /** Adds a member, starts its machine, and waits until all members see it as a voter. */
 async function grow(group: PlacementGroup): Promise<PlacementMachine> {
@@ -437,7 +438,7 @@ class RandomChanges {
   }
 }
 
-for (let seed = 1; seed <= 12; seed++) {
+for (let seed = 1; seed <= rounds(12); seed++) {
   t.test(`seed ${seed}: members are added and removed under faults, and no acknowledged write is lost`, async (t) => {
     const prng = new Prng(seed);
     const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);

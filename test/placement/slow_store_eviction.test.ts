@@ -5,6 +5,7 @@ import { must } from '../../src/base/assert.js';
 import { healthyLink } from '../../src/testing/simulated/memory_network/memory_network.js';
 import { assertMatch } from '../support/assertions.js';
 import { startWholeCluster, type WholeCluster } from './support/whole_cluster.js';
+import { furtherTest } from '../support/rounds.js';
 
 const splitKeys = ['b', 'c', 'd', 'e', 'f'];
 const prefixes = ['a', ...splitKeys];
@@ -78,7 +79,7 @@ t.test('a store with a slow disk loses its leaders and its follower reads until 
   );
 });
 
-t.test('a store with slow table reads stays marked although it no longer reads', async (t) => {
+furtherTest(t, 'a store with slow table reads stays marked although it no longer reads', async (t) => {
   const whole = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys });
   const client = await whole.connect();
   const slow = whole.store(0);
@@ -93,7 +94,7 @@ t.test('a store with slow table reads stays marked although it no longer reads',
   }
 });
 
-t.test('no store is marked for being in a distant zone', async (t) => {
+furtherTest(t, 'no store is marked for being in a distant zone', async (t) => {
   const whole = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys });
   const client = await whole.connect();
   const far = whole.store(0).storeId;

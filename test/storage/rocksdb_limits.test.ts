@@ -8,6 +8,7 @@ import { type Engine, EngineError } from '../../src/storage/engine.js';
 import { messageBytesMax } from '../../src/storage/limits.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { testedBinding } from './tested_binding.js';
+import { furtherTest } from '../support/rounds.js';
 
 const codeOf = (error: unknown): string => (error instanceof EngineError ? error.code : String(error));
 
@@ -93,7 +94,7 @@ void t.test('requests that exceed one message are sent in order in later message
   });
 });
 
-void t.test('a scan over many tombstones yields to other requests and finds the live rows', async (t) => {
+furtherTest(t, 'a scan over many tombstones yields to other requests and finds the live rows', async (t) => {
   await withEngine({}, async (engine) => {
     const count = 200_000;
     const key = (i: number): Buffer => Buffer.from(`job${String(i).padStart(6, '0')}`);

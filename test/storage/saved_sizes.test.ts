@@ -8,6 +8,7 @@ import { readSavedSizes, savedSizesName, SizeSaver } from '../../src/storage/roc
 import { bytes, none } from './contract_support.js';
 import { testedBinding } from './tested_binding.js';
 import { testDirectory } from '../support/test_directory.js';
+import { furtherTest } from '../support/rounds.js';
 
 const rowCount = 5 * sizeSliceRows;
 
@@ -36,7 +37,7 @@ t.test('the first estimate is complete in a new database and after a restart', a
   for (const { complete, keys } of sizes) t.ok(complete && keys > rowCount / 2 && keys < 2 * rowCount, `${keys} keys`);
 });
 
-t.test('without an intact file, the rows are counted', async (t) => {
+furtherTest(t, 'without an intact file, the rows are counted', async (t) => {
   const path = testDirectory(t);
   const file = join(path, savedSizesName);
   await withEngine(path, fill);

@@ -4,6 +4,7 @@ import { valueBytesMax } from '../../src/base/limits.js';
 import { AdminClient, codecs, connect, SkerryError } from '../../src/client/index.js';
 import { startCluster, type TestCluster, type TestClusterOptions } from '../../src/testing/index.js';
 import { assertRejects, assertThrows } from '../support/assertions.js';
+import { furtherTest } from '../support/rounds.js';
 
 async function clusterFor(t: Test, options?: TestClusterOptions): Promise<TestCluster> {
   const cluster = await startCluster(options);
@@ -44,7 +45,7 @@ t.test('now() follows advance() and agrees with expiry times', async (t) => {
   t.ok(writtenMs > beforeMs - 1_000 && writtenMs < cluster.now() + 1_000);
 });
 
-t.test('time advances by itself and can be skipped', async (t) => {
+furtherTest(t, 'time advances by itself and can be skipped', async (t) => {
   const cluster = await clusterFor(t);
   const kv = await cluster.connect();
   t.strictSame(
@@ -134,7 +135,7 @@ t.test('faults', async (t) => {
   });
 });
 
-t.test('a test may write more than a few large values', async (t) => {
+furtherTest(t, 'a test may write more than a few large values', async (t) => {
   const cluster = await clusterFor(t, { stores: 1 });
   const kv = await cluster.connect();
   const value = Buffer.alloc(valueBytesMax);
@@ -142,7 +143,7 @@ t.test('a test may write more than a few large values', async (t) => {
   t.equal((await kv.typed(codecs.bytes).get('large')).value?.length, valueBytesMax);
 });
 
-t.test('clear() empties all keyspaces', async (t) => {
+furtherTest(t, 'clear() empties all keyspaces', async (t) => {
   const cluster = await clusterFor(t, { keyspace: { splitKeys: ['m'] } });
   const admin = await AdminClient.connect(cluster.connection);
   await admin.createKeyspace('hashed', { hash: true, shards: 2, wait: true });

@@ -16,21 +16,27 @@ const passing = {
 };
 
 /** Runs .ci/run with the real README, in a directory where npm, node and the installer are stand-ins. */
-function runCi(t: Test, changed: Partial<typeof passing>): { status: number | null; lines: string[] } {
+function runCi(
+  t: Test,
+  changed: Partial<typeof passing>,
+  command = '.ci/run',
+): { status: number | null; lines: string[] } {
   const root = testDirectory(t);
   const { tools, ci, test, check, long } = { ...passing, ...changed };
   mkdirSync(join(root, 'bin'));
-  for (const file of ['.ci/run', 'README.md']) cpSync(join(packageRoot, file), join(root, file));
+  for (const file of ['.ci/run', '.ci/nightly', '.ci/stages', 'scripts/test_tiers.js', 'README.md'])
+    cpSync(join(packageRoot, file), join(root, file));
   const scripts = {
     '.ci/install_tools': tools,
-    'bin/npm': `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *build:product) ;; *) exit 9;; esac`,
-    'bin/node': `[ "$*" = "scripts/test.js --long" ] && ${long}`,
+    'bin/npm': `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *build*) ;; *) exit 9;; esac`,
+    'bin/node': `case "$*" in *test.js*--long | *test.js*--part*) ${long};; *) exec "${process.execPath}" "$@";; esac`,
   };
   for (const [file, code] of Object.entries(scripts)) {
     writeFileSync(join(root, file), `#!/bin/sh\n${code}\n`, { mode: 0o755 });
   }
+  writeFileSync(join(root, 'package.json'), '{ "type": "module" }');
   const env = { PATH: `${join(root, 'bin')}:${process.env['PATH']}` };
-  const { status, stdout } = spawnSync(join(root, '.ci/run'), { env, encoding: 'utf8' });
+  const { status, stdout } = spawnSync('sh', ['-c', command], { cwd: root, env, encoding: 'utf8' });
   return { status, lines: stdout.trimEnd().split('\n') };
 }
 
@@ -71,4 +77,20 @@ t.test('CI repeats all skips at the end', async (t) => {
   const { status, lines } = runCi(t, { tools: 'echo "SKIPPED: helm"', test: `echo "SKIPPED: chart"; ${passing.test}` });
   t.equal(status, 0);
   assertMatch(t, lines.slice(-5, -2), [/^!!!! 2 SKIPPED/, 'SKIPPED: helm', 'SKIPPED: chart']);
+});
+
+t.test('with FAIL_ON_SKIP, a skipped installation fails the run', async (t) => {
+  const { status, lines } = runCi(t, { tools: 'echo "SKIPPED: helm"' }, 'FAIL_ON_SKIP=1 .ci/run');
+  t.strictSame([status, lines.at(-1)], [1, '112 passed, 1 failed']);
+});
+
+t.test('CI runs all rounds of the quick tests', async (t) => {
+  t.equal(runCi(t, { test: `[ "$ALL_ROUNDS" = 1 ] && ${passing.test}` }).lines.at(-1), '112 passed, 0 failed');
+});
+
+t.test('the nightly script sums up its parts, and rejects a typo before it installs anything', async (t) => {
+  const long = `[ "$3" = harper ] && echo "4 passed, 1 failed" || ${passing.long}`;
+  const { status, lines } = runCi(t, { long }, '.ci/nightly harper seeds');
+  t.strictSame([status, lines.at(-1)], [1, '105 passed, 1 failed']);
+  t.strictSame(runCi(t, { tools: 'echo installed' }, '.ci/nightly seeds harpr'), { status: 2, lines: [''] });
 });

@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { testDirectory } from '../support/test_directory.js';
+import { furtherTest } from '../support/rounds.js';
 
 interface Scheduler {
   readonly groupFiles: (files: readonly string[]) => string[][];
@@ -69,7 +70,11 @@ t.test('quick files share processes in a fixed order, and each long file has its
 });
 
 /** Runs the runner on files with the given code, one process at a time. */
-function runFiles(t: Test, code: Readonly<Record<string, string>>): { status: number | null; stdout: string } {
+function runFiles(
+  t: Test,
+  code: Readonly<Record<string, string>>,
+  env = {},
+): { status: number | null; stdout: string } {
   const files = (end: string, prefix: string): Record<string, string> =>
     Object.fromEntries(Object.entries(code).map(([name, text]) => [`${name}.test.${end}`, `${prefix}${text}`]));
   const cwd = testDirectory(t, {
@@ -77,11 +82,11 @@ function runFiles(t: Test, code: Readonly<Record<string, string>>): { status: nu
     test: files('ts', ''),
     dist: { test: files('js', "import t from 'tap';\n") },
   });
-  const options = { cwd, env: { ...process.env, JOBS: '1', ISOLATE: '' }, encoding: 'utf8' } as const;
+  const options = { cwd, env: { ...process.env, JOBS: '1', ISOLATE: '', ...env }, encoding: 'utf8' } as const;
   return spawnSync(process.execPath, [join(packageRoot, 'scripts/test.js')], options);
 }
 
-t.test('every way to fail is reported for its own file, and the files after it still run', async (t) => {
+furtherTest(t, 'every way to fail is reported for its own file, and the files after it still run', async (t) => {
   const { status, stdout } = runFiles(t, {
     a: "t.teardown(() => { globalThis.left = 'a'; }); t.pass('first');",
     b: "t.equal(globalThis.left, 'a'); t.test('sum', async (t) => t.equal(5, 4));",
@@ -100,5 +105,12 @@ t.test('every way to fail is reported for its own file, and the files after it s
   t.match(stdout, /test\/b.*-4.*\+5.*test\/c.*thrown late.*test\/d.*unfinished.*test\/f.*thrown early.*test\/g/s);
   t.ok(Number(lines.at(-1)?.[2]) >= 0.3, 'a file is charged the CPU time that it used');
   t.match(stdout, /\n\d+ passed, [5-9] failed\n$/);
+  t.equal(status, 1);
+});
+
+furtherTest(t, 'with FAIL_ON_SKIP, only an expected skip passes', async (t) => {
+  const code = { a: "t.pass('one', { skip: 'no root' }); t.pass('two', { skip: 'no binding' }); t.pass('three');" };
+  const { status, stdout } = runFiles(t, code, { FAIL_ON_SKIP: '1', EXPECTED_SKIPS: 'binding' });
+  t.match(stdout, /\nSKIPPED: .*no binding\n(.*\n)?FAILED: .*no root.*\n1 passed, 1 failed\n$/);
   t.equal(status, 1);
 });

@@ -29,6 +29,7 @@ import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { ShardWrite } from '../../../store/shard/shard_write.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
+import { rounds } from '../../support/rounds.js';
 
 const keyCount = 5;
 const storeIds = [1, 2, 3] as const;
@@ -337,7 +338,7 @@ t.test('writes to a key are applied in call order, despite errors and delays', a
       if (world.wrong.length > 0) throw new Error(world.wrong.join('; '));
       if (world.settled !== world.calls) throw new Error(`${world.settled} of ${world.calls} writes have ended`);
     }),
-    { numRuns: 300 },
+    { numRuns: rounds(300) },
   );
   t.ok(followers > 100, `${followers} writes were applied in runs`);
 });

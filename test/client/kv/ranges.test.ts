@@ -5,6 +5,7 @@ import { keyBytesMax } from '../../../src/base/limits.js';
 import { type Key, type KeyRange, type Kv, type ListOptions, MetaClient } from '../../../src/client/index.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
+import { rounds } from '../../support/rounds.js';
 
 const ordered = await SimWorld.start({ splitKeys: ['b', 'm'] });
 const hashed = await SimWorld.start({ shards: 4 });
@@ -85,7 +86,7 @@ await ordered.test(t, 'a list and a deletion cover exactly their range, for any 
     last: fc.constantFrom(...keys, '', 'zz'),
     reverse: fc.boolean(),
   });
-  for (const { last, reverse, ...range } of fc.sample(cases, { numRuns: 150, seed: 1 })) {
+  for (const { last, reverse, ...range } of fc.sample(cases, { numRuns: rounds(150), seed: 1 })) {
     await kv.raw.batchWrite(keys.map((key) => ({ type: 'set', key, value: '' })));
     const { prefix = '', start = '', end } = range;
     const inside = keys.filter((key) => key.startsWith(prefix) && key >= start && (end === undefined || key < end));

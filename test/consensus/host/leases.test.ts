@@ -7,6 +7,7 @@ import { healthyLink } from '../../../src/testing/simulated/memory_network/memor
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { assertMatch } from '../../support/assertions.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
+import { rounds } from '../../support/rounds.js';
 
 const { tickMs, electionTicks, heartbeatTicks } = defaultOptions;
 const promiseMs = (electionTicks - 1) * tickMs;
@@ -212,7 +213,7 @@ async function readsAfterChange(seed: number, clockRates: Readonly<Record<number
 }
 
 t.test('clock drift of 2 percent causes no stale read', async (t) => {
-  for (let seed = 1; seed <= 8; seed++) {
+  for (let seed = 1; seed <= rounds(8); seed++) {
     t.strictSame(await readsAfterChange(seed, { 1: 0.98, 2: 1.02, 3: 1.02 }), [], `seed ${String(seed)}, slow leader`);
     t.strictSame(await readsAfterChange(seed, { 1: 1.02, 2: 0.98, 3: 0.98 }), [], `seed ${String(seed)}, fast leader`);
   }
@@ -220,7 +221,8 @@ t.test('clock drift of 2 percent causes no stale read', async (t) => {
 
 t.test('the same test finds stale reads where clocks differ by far more than the margin', async (t) => {
   const stale: unknown[] = [];
-  for (let seed = 1; seed <= 8; seed++) stale.push(...(await readsAfterChange(seed, { 1: 0.6, 2: 1.6, 3: 1.6 })));
+  for (let seed = 1; seed <= rounds(8); seed++)
+    stale.push(...(await readsAfterChange(seed, { 1: 0.6, 2: 1.6, 3: 1.6 })));
   t.ok(stale.includes('old'));
 });
 

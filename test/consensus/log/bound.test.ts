@@ -7,6 +7,7 @@ import type { LogRecord, RaftLog } from '../../../src/consensus/log/raft_log.js'
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
+import { rounds } from '../../support/rounds.js';
 
 const segmentBytes = 4096;
 const segmentsMax = reserveSegments + 6;
@@ -77,7 +78,7 @@ t.test('a full log rejects entries but accepts compactions, and then accepts ent
 
 t.test('the files never exceed the hard limit under a random workload', async (t) => {
   let rejections = 0;
-  for (let seed = 1; seed <= 6; seed++) {
+  for (let seed = 1; seed <= rounds(6); seed++) {
     const prng = new Prng(seed);
     const disk = new MemoryDisk({ prng });
     let log = await openLog(disk, bounded);

@@ -8,6 +8,7 @@ import { MemoryDisk, PowerLoss } from '../../../src/testing/simulated/memory_dis
 import type { Model } from './log_model.js';
 import { apply, describe, describeModel } from './log_model.js';
 import { append, create, entry, openLog } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /**
  * Runs a script that rolls over and recycles segments, relocates entries, truncates, compacts, resets and
@@ -126,7 +127,7 @@ t.test('the script exercises rollover, recycling and relocation', async (t) => {
 });
 
 for (const how of ['powerCut', 'killProcess'] as const) {
-  t.test(`${how} before any step of the script leaves a valid log that accepts new writes`, async (t) => {
+  furtherTest(t, `${how} before any step of the script leaves a valid log that accepts new writes`, async (t) => {
     const { changes } = await steps();
     let faults = 0;
     for (let k = 0; k < changes && faults < 5; k++) {

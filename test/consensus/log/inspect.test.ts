@@ -8,6 +8,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
+import { rounds } from '../../support/rounds.js';
 
 const small = { segmentBytes: 4096 };
 
@@ -84,7 +85,7 @@ t.test('inspecting a closed log reports the same state as opening it', async (t)
 
 t.test('a torn tail is reported, but is neither truncated nor treated as corruption', async (t) => {
   const seen = new Set<string>();
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= rounds(40); seed++) {
     const disk = new MemoryDisk({ prng: new Prng(seed) });
     const log = await busyLog(disk);
     const next = 61 + (seed % 8);

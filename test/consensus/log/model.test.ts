@@ -7,6 +7,7 @@ import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import type { Model, ModelGroup } from './log_model.js';
 import { apply, describe, describeModel, lastIndex, termAt } from './log_model.js';
 import { openLog } from './support.js';
+import { rounds } from '../../support/rounds.js';
 
 /**
  * Compares the log with a model under random appends, truncations, compactions, resets, drops, loads, clean
@@ -130,7 +131,7 @@ class Run {
   }
 }
 
-const seeds = Number(process.env['SKERRY_SEEDS'] ?? 12);
+const seeds = Number(process.env['SKERRY_SEEDS'] ?? rounds(12));
 const firstSeed = Number(process.env['SKERRY_SEED'] ?? 1);
 
 void t.test('the log preserves all acknowledged writes across crashes and restarts', async (t) => {

@@ -1,10 +1,11 @@
 import t from 'tap';
 import { SimulatedGroup } from './support/simulated_group.js';
 import type { SimReport } from './support/simulated_group.js';
+import { rounds } from '../../support/rounds.js';
 
 /* Randomized runs. Set RAFT_SEEDS=A..B to override the default seeds. A failure reports its seed. */
 
-const [from = 1, to = 60] = (process.env['RAFT_SEEDS'] ?? '1..60').split('..').map(Number);
+const [from = 1, to = 60] = (process.env['RAFT_SEEDS'] ?? `1..${rounds(60)}`).split('..').map(Number);
 
 function run(seed: number): SimReport {
   const group = new SimulatedGroup({

@@ -7,6 +7,7 @@ import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects, assertThrows } from '../../support/assertions.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
 import { bytes, Caller, deleteOf, gatewayFor, incrementOf, putOf, text } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const cluster = await startCluster({ stores: 1, keyspace: { splitKeys: ['h', 'p'] } });
 t.teardown(() => cluster.stop());
@@ -185,7 +186,8 @@ t.test('a deadline is honoured, and the error says whether a write may have been
   await cluster.advance(10_000);
 });
 
-t.test(
+furtherTest(
+  t,
   'the quota and the rate limit of a keyspace apply, and a delete with an idempotency key frees space',
   async (t) => {
     await createUnreplicatedKeyspace(cluster, 'limited');

@@ -8,6 +8,7 @@ import { assertRejects } from '../../support/assertions.js';
 import { createSample, dumpSamples, readValue } from './dump_samples.js';
 import { redisFor } from './support.js';
 import { skipWithoutValkey, startValkey } from './valkey_server.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const { connect } = await redisFor(t);
 const redis = connect();
@@ -127,7 +128,7 @@ t.test('a corrupt payload with a valid checksum never causes an internal error',
   );
 });
 
-t.test('a payload can be larger than a value, but a string in it cannot', async (t) => {
+furtherTest(t, 'a payload can be larger than a value, but a string in it cannot', async (t) => {
   const value = Buffer.alloc(valueBytesMax, 'v');
   await redis.set('largest', value);
   await redis.restore('largest', 0, await redis.dumpBuffer('largest'), 'REPLACE');

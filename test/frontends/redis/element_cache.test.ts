@@ -10,6 +10,7 @@ import { readAheadValueBytesMax } from '../../../src/frontends/redis/limits.js';
 import { RedisError } from '../../../src/frontends/redis/protocol/reply.js';
 import { pick } from './differential/grammar.js';
 import { MemoryRows } from './memory_rows.js';
+import { rounds } from '../../support/rounds.js';
 
 const runtime = nodeRuntime();
 const options = { discard: () => undefined, clusterVersion: supportedVersions.max };
@@ -68,7 +69,7 @@ for (const [name, { fill, templates }] of Object.entries(families)) {
   t.test(`${name} commands have the same replies in one transaction as in one each`, async (t) => {
     const filled = new MemoryRows();
     await transact(filled, fill);
-    for (let seed = 1; seed <= 4; seed++) {
+    for (let seed = 1; seed <= rounds(4); seed++) {
       const random = new Prng(seed);
       let next = size;
       const values: Readonly<Record<string, () => string | number>> = {

@@ -5,6 +5,7 @@ import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
 import { assertRejects } from '../../support/assertions.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 type Hash = Map<string, string>;
 
@@ -109,7 +110,7 @@ t.test('MEMORY USAGE grows with the contents of a key', async (t) => {
   t.equal(await redis.memory('USAGE', 'none'), null);
 });
 
-t.test('a hash that is larger than one write can be renamed', async (t) => {
+furtherTest(t, 'a hash that is larger than one write can be renamed', async (t) => {
   const value = 'x'.repeat(Math.ceil(commandBytesMax / 3));
   const fields = ['a', 'b', 'c'];
   for (const field of fields) await redis.hset('h', field, value);

@@ -1,11 +1,12 @@
 import t from 'tap';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const { connect, ports } = await redisFor(t, {}, 2);
 const redis = connect();
 const range = <T>(count: number, make: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => make(at));
 
-t.test('MSET, DEL and RPUSH take more keys or elements than fit into one Raft command', async (t) => {
+furtherTest(t, 'MSET, DEL and RPUSH take more keys or elements than fit into one Raft command', async (t) => {
   const keys = range(5_000, (at) => `key${at}`);
   t.equal(await redis.mset(keys.flatMap((key) => [key, key])), 'OK');
   t.equal(await redis.del(keys), keys.length);

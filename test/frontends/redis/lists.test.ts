@@ -3,6 +3,7 @@ import type { Redis } from 'ioredis';
 import t from 'tap';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
 import { redisFor } from './support.js';
+import { rounds } from '../../support/rounds.js';
 
 type Command = readonly [name: string, ...args: (string | number)[]];
 
@@ -77,7 +78,7 @@ t.test('a list behaves like an array, with and without pipelining', async (t) =>
     for (const { reply, expected } of replies) t.strictSame(await reply, expected, JSON.stringify(commands));
   };
   const anyCommands = fc.array(anyCommand, { minLength: 5, maxLength: 25 });
-  await fc.assert(fc.asyncProperty(anyCommands, fc.boolean(), holds), { numRuns: 60 });
+  await fc.assert(fc.asyncProperty(anyCommands, fc.boolean(), holds), { numRuns: rounds(60) });
 });
 
 /** Pushes the numbers from 0 to `count` - 1. */

@@ -25,6 +25,7 @@ import { until } from '../../placement/support/running_members.js';
 import { assertMatch } from '../../support/assertions.js';
 import { MemoryRows } from './memory_rows.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 let clusterVersion = 3;
 const { cluster, connect } = await redisFor(t, { clusterVersion: () => clusterVersion });
@@ -187,7 +188,7 @@ for (const [at, shape] of shapes.entries()) {
 
 const members = range(6_500, (at) => `m${String(at).padStart(5, '0')}`);
 
-t.test('a set from before cluster version 3 is indexed in the background once a read needs it', async (t) => {
+furtherTest(t, 'a set from before cluster version 3 is indexed in the background once a read needs it', async (t) => {
   clusterVersion = 2;
   await redis.call('zadd', ['old', ...members.flatMap((name) => [0, name])]);
   t.equal(await redis.zrank('old', 'm00300'), 300);

@@ -6,8 +6,9 @@ import { commands } from '../../../src/frontends/redis/commands/index.js';
 import { RowTransaction } from '../../../src/frontends/redis/data/row_transaction.js';
 import { Keys } from '../../../src/frontends/redis/data/keys.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
-t.test('a command or transaction reads a consistent snapshot while another store writes', async (t) => {
+furtherTest(t, 'a command or transaction reads a consistent snapshot while another store writes', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 3);
   const [writer, reader] = [connect(), connect(ports[1])];
   const write = (value: number): Promise<unknown> =>

@@ -3,6 +3,7 @@ import t from 'tap';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const { connect } = await redisFor(t);
 const redis = connect();
@@ -102,7 +103,7 @@ t.test('combines sets that are larger than one scan page', async (t) => {
   t.strictSame(new Set(await redis.smembers('all')), new Set(numbers(0, 3_700)));
 });
 
-t.test('a large set can be popped in part or as a whole', async (t) => {
+furtherTest(t, 'a large set can be popped in part or as a whole', async (t) => {
   const members = Array.from({ length: 2 * rowsInPlaceMax }, (_, at) => String(at));
   t.equal(await redis.sadd('s', ...members), members.length);
   const popped = await redis.spop('s', rowsInPlaceMax + 200);

@@ -24,6 +24,7 @@ import {
 } from '../../../src/net/transport/limits.js';
 import { type GrpcServer, startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import { assertMatch } from '../../support/assertions.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /** Tests the limits on the requests and the memory use of unauthenticated gRPC clients. */
 
@@ -114,7 +115,7 @@ function call(session: ClientHttp2Session, path: string): ClientHttp2Stream {
   return session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc', te: 'trailers' });
 }
 
-t.test('the requests of unfinished calls use bounded memory', async (t) => {
+furtherTest(t, 'the requests of unfinished calls use bounded memory', async (t) => {
   const server = await serve(t, () => undefined);
   const session = await open(t, server);
   const large = frameMessage(Buffer.alloc(requestNumbersMax - 2, Buffer.from([2 * 8 + 2, 0])));
@@ -133,7 +134,7 @@ t.test('the requests of unfinished calls use bounded memory', async (t) => {
   t.equal(await send(t, server, batchWrite, large.subarray(5)), status.ABORTED, 'finished calls release their memory');
 });
 
-t.test('a server that stalls after a keepalive ping keeps the connection', async (t) => {
+furtherTest(t, 'a server that stalls after a keepalive ping keeps the connection', async (t) => {
   const session = await open(t, await serve(t, () => undefined));
   await once(session, 'ping');
   // The server runs in this thread, so it reads the acknowledgement only after its timers have run.

@@ -10,6 +10,7 @@ import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { LoadHistory } from '../../../placement/view/load_history.js';
 import { RecentActivity } from '../../../placement/view/recent_activity.js';
 import { fixedView } from '../support/fixed_view.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const replicas = { 1: 'v', 2: 'v', 3: 'v' };
 
@@ -72,7 +73,7 @@ t.test('the load history is bounded regardless of how long the leader runs', asy
   t.equal(columnsAtS.length, keyColumnsMax);
 });
 
-t.test('the history and the response stay small with 100,000 shards', async (t) => {
+furtherTest(t, 'the history and the response stay small with 100,000 shards', async (t) => {
   const state = new ClusterState();
   const view = new ClusterView({
     state: () => state,

@@ -7,6 +7,7 @@ import { mergeClocks, ShardClock } from '../../../store/shard/shard_clock.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set, write } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const hourMs = 3_600_000;
 const stale = { consistency: 3 };
@@ -105,7 +106,7 @@ t.test(
   },
 );
 
-t.test('a repair does not shorten an absolute expiry that was written while the shard was ahead', async (t) => {
+furtherTest(t, 'a repair does not shorten an absolute expiry that was written while the shard was ahead', async (t) => {
   const world = await shardAhead(t);
   const expiresAtMs = world.store(1).runtime.wallMs() + 220_000;
   await world.write(1, [{ kind: 'set', key: Buffer.from('absolute'), value: Buffer.from('v'), expiresAtMs }]);

@@ -8,6 +8,7 @@ import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
+import { rounds } from '../../support/rounds.js';
 
 const applied = { applied: true, current: null };
 
@@ -172,7 +173,7 @@ t.test(
   'a merge that is cancelled at any point, even with a power failure, commits or aborts on all stores',
   async (t) => {
     const ends = { merged: 0, both: 0 };
-    for (let seed = 1; seed <= 16; seed++) {
+    for (let seed = 1; seed <= rounds(16); seed++) {
       const world = await twoShards(1 + (seed % 3), seed);
       const epoch = descriptor(world, await world.leaderOf(2), 2)?.epoch;
       await ask(world);
@@ -208,7 +209,7 @@ t.test(
 
 t.test('a merge that is hit by a power failure at any point commits or aborts on all stores', async (t) => {
   let merged = 0;
-  for (let seed = 1; seed <= 12; seed++) {
+  for (let seed = 1; seed <= rounds(12); seed++) {
     const world = await twoShards(1 + (seed % 3), seed);
     await ask(world);
     await world.clock.advance(seed * 23);

@@ -24,6 +24,7 @@ import {
   restoreAndList,
   plainRestore,
 } from './support/backup_rig.js';
+import { furtherTest, rounds } from '../../support/rounds.js';
 
 /**
  * Runs `write` after each page that a backup reads. No write follows the last page, so a consistent backup
@@ -87,7 +88,7 @@ for (const [kind, keyspace] of [
   });
 }
 
-t.test('a throttled backup outlasts its views and its first hold', async (t) => {
+furtherTest(t, 'a throttled backup outlasts its views and its first hold', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const { raw } = await cluster.connect();
   // Each of these values fills a page.
@@ -186,7 +187,7 @@ t.test('a key counts as deleted if any later range deletion covers it, whatever 
       }
     },
   );
-  fc.assert(property, { numRuns: 1_000 });
+  fc.assert(property, { numRuns: rounds(1_000) });
 });
 
 t.test('a range deletion removes only the earlier mutations of its own write', async (t) => {

@@ -11,6 +11,7 @@ import { type ImportFlags, readEntries } from '../../../src/tools/cli/import/rea
 import type { ImportedEntry } from '../../../src/tools/cli/import/record_mapping.js';
 import { codecName, formatStoredValue } from '../../../src/tools/cli/value_codecs.js';
 import { assertRejects } from '../../support/assertions.js';
+import { furtherTest } from '../../support/rounds.js';
 
 async function collect(
   chunks: Iterable<Buffer>,
@@ -181,7 +182,7 @@ t.test('import restores every entry of an export', async (t) => {
   t.strictSame(isRestored, [true, true, true, true]);
 });
 
-t.test('reading stops within a record that is too long', async (t) => {
+furtherTest(t, 'reading stops within a record that is too long', async (t) => {
   for (const start of ['{"key": "', 'key,value\na,"']) {
     let chunksRead = 0;
     const endless = function* (): Generator<Buffer> {
@@ -202,7 +203,7 @@ t.test('a quoted column name may contain a line break', async (t) => {
   ]);
 });
 
-t.test('a line of very many small parts is rejected', async (t) => {
+furtherTest(t, 'a line of very many small parts is rejected', async (t) => {
   const inChunks = (text: string): Buffer[] => (text.match(/[^]{1,65536}/g) ?? []).map((chunk) => Buffer.from(chunk));
   const cases = [
     ['17,'.repeat(200_000), /has no CSV header .*"17", …: name the columns/],

@@ -9,6 +9,7 @@ import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { fullBackup, memoryTarget } from '../backup/support/backup_rig.js';
 import { logged, Pair, sets, startSites, type Tamper, withReason } from './support/mirror_rig.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const sites = await startSites(t);
 const [source, standby] = sites;
@@ -71,7 +72,7 @@ t.test('a standby serves every kind of read, and rejects every kind of write', a
   t.strictSame(await pair.entries(standby), await pair.entries(source));
 });
 
-t.test('a copy hides the standby, and continues where it was interrupted', async (t) => {
+furtherTest(t, 'a copy hides the standby, and continues where it was interrupted', async (t) => {
   const pair = await Pair.create(t, sites);
   const { raw } = await pair.connect(source);
   await raw.batchWrite([...sets('a', 3), ...sets('k', 3), ...sets('z', 3)]);
@@ -146,7 +147,7 @@ t.test('a write whose response is lost is neither skipped nor repeated over late
   await mirror.stop();
 });
 
-t.test('a second mirror waits, and takes over when the first one stops', async (t) => {
+furtherTest(t, 'a second mirror waits, and takes over when the first one stops', async (t) => {
   const pair = await Pair.create(t, sites);
   const first = pair.start();
   await pair.caughtUp();
@@ -175,7 +176,7 @@ t.test('entries expire at the standby, and come back if the source has renewed t
   t.strictSame(await pair.entries(standby), ['renewed=v 0 0']);
 });
 
-t.test('an idle source shows no lag, and a stopped mirror does', async (t) => {
+furtherTest(t, 'an idle source shows no lag, and a stopped mirror does', async (t) => {
   const pair = await Pair.create(t, sites);
   const mirror = pair.start();
   await pair.caughtUp();

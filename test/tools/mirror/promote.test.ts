@@ -11,6 +11,7 @@ import { inspect, resetStandby } from '../../../src/tools/mirror/standby.js';
 import { eventually, reasonOf } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { logged, Pair, startSites, type Tamper, withReason } from './support/mirror_rig.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const sites = await startSites(t);
 const [source, standby] = sites;
@@ -82,23 +83,27 @@ t.test('a switchover under load loses no write, and failing back needs no copy',
   t.strictSame(await pair.entries(standby), await pair.entries(source));
 });
 
-t.test('wherever a switchover is interrupted, at most one side is writable, and it can be repeated', async (t) => {
-  let isComplete = false;
-  for (let nth = 1; !isComplete; nth++) {
-    const pair = await Pair.create(t, sites);
-    await pair.sync();
-    const [old, promoted] = [await pair.connect(source), await pair.connect(standby)];
-    await old.raw.set('k', 'not mirrored yet');
-    const [outcome] = await Promise.allSettled([switchOver(pair.options(killAt(nth)))]);
-    isComplete = outcome.status === 'fulfilled';
-    if (outcome.status === 'rejected') assertMatch(t, outcome.reason, { message: 'killed' });
-    t.equal(Math.min(await writableShards(old), await writableShards(promoted)), 0, `interrupted at ${nth}`);
-    assertMatch(t, await switchOver(pair.options()), { isLossless: true });
-    t.strictSame([await writableShards(old), await writableShards(promoted)], [0, 3]);
-    t.strictSame(await pair.entries(standby), ['k=not mirrored yet 0 0']);
-    assertMatch(t, await pair.state(source), { record: { role: MirrorRole.STANDBY }, isUniform: true });
-  }
-});
+furtherTest(
+  t,
+  'wherever a switchover is interrupted, at most one side is writable, and it can be repeated',
+  async (t) => {
+    let isComplete = false;
+    for (let nth = 1; !isComplete; nth++) {
+      const pair = await Pair.create(t, sites);
+      await pair.sync();
+      const [old, promoted] = [await pair.connect(source), await pair.connect(standby)];
+      await old.raw.set('k', 'not mirrored yet');
+      const [outcome] = await Promise.allSettled([switchOver(pair.options(killAt(nth)))]);
+      isComplete = outcome.status === 'fulfilled';
+      if (outcome.status === 'rejected') assertMatch(t, outcome.reason, { message: 'killed' });
+      t.equal(Math.min(await writableShards(old), await writableShards(promoted)), 0, `interrupted at ${nth}`);
+      assertMatch(t, await switchOver(pair.options()), { isLossless: true });
+      t.strictSame([await writableShards(old), await writableShards(promoted)], [0, 3]);
+      t.strictSame(await pair.entries(standby), ['k=not mirrored yet 0 0']);
+      assertMatch(t, await pair.state(source), { record: { role: MirrorRole.STANDBY }, isUniform: true });
+    }
+  },
+);
 
 t.test('an interrupted switchover can be cancelled at the source', async (t) => {
   const pair = await Pair.create(t, sites);
@@ -221,7 +226,8 @@ t.test('a lock outlasts a switchover, and a consumer of the standby starts with 
   await next.release();
 });
 
-t.test(
+furtherTest(
+  t,
   "after a disaster, revisions continue above those of lost writes, although the source's clock is ahead",
   async (t) => {
     const own = await startSites(t);

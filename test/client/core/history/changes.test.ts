@@ -5,6 +5,7 @@ import { assertMatch, assertThrows } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { cursorNow, dayMs, describe, mergeFirstTwo, split, take } from './support.js';
+import { hasAllRounds } from '../../../support/rounds.js';
 
 const world = await SimWorld.start({ splitKeys: ['m'] });
 
@@ -122,18 +123,21 @@ await world.test(t, 'a feed that is interrupted during its snapshot continues wi
   t.strictSame([copy.size, [...stored].every(([id, value]) => copy.get(id) === value)], [stored.size, true]);
 });
 
-await world.test(t, 'a consumer that stops reading makes the stores send only a bounded amount', async (t, kv) => {
-  const sent = (): number => world.cluster.running().reduce((sum, { store }) => sum + store.kv.history.changesSent, 0);
-  const after = await cursorNow(kv);
-  await Promise.all(Array.from({ length: 100 }, (_, i) => kv.set(`big/${i}`, 'x'.repeat(100_000))));
-  const before = sent();
-  const feed = kv.changes({}, { after });
-  const { changes } = await take(feed, 1);
-  await world.pass(10_000);
-  t.ok(sent() - before <= 20, `${sent() - before} of 100 were sent`);
-  t.equal((await take(feed, 100 - changes.length)).changes.length, 100 - changes.length);
-  await feed.return?.();
-});
+if (hasAllRounds) {
+  await world.test(t, 'a consumer that stops reading makes the stores send only a bounded amount', async (t, kv) => {
+    const sent = (): number =>
+      world.cluster.running().reduce((sum, { store }) => sum + store.kv.history.changesSent, 0);
+    const after = await cursorNow(kv);
+    await Promise.all(Array.from({ length: 100 }, (_, i) => kv.set(`big/${i}`, 'x'.repeat(100_000))));
+    const before = sent();
+    const feed = kv.changes({}, { after });
+    const { changes } = await take(feed, 1);
+    await world.pass(10_000);
+    t.ok(sent() - before <= 20, `${sent() - before} of 100 were sent`);
+    t.equal((await take(feed, 100 - changes.length)).changes.length, 100 - changes.length);
+    await feed.return?.();
+  });
+}
 
 await world.test(t, 'wrong cursors, aborts and a closed client give typed errors', async (t, kv) => {
   const cursor = await cursorNow(kv, { prefix: 'a' });

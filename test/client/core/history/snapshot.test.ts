@@ -6,6 +6,7 @@ import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { mergeFirstTwo, split, until } from './support.js';
 import { readSnapshotIdleMs } from '../../../../src/base/limits.js';
+import { furtherTest, hasAllRounds } from '../../../support/rounds.js';
 
 const accounts = Array.from({ length: 10 }, (_, i) => `account/${i}`);
 
@@ -121,14 +122,16 @@ await world.test(t, 'a stalled store delays a snapshot only briefly', async (t, 
   stalled.resume();
 });
 
-await world.test(t, '200 concurrent callers each get a snapshot', async (t, kv) => {
-  await kv.set('shared', 1);
-  const read = async (): Promise<unknown> => {
-    await using snapshot = await kv.snapshot();
-    return (await snapshot.get('shared')).value;
-  };
-  t.strictSame(new Set(await Promise.all(Array.from({ length: 200 }, read))), new Set([1]));
-});
+if (hasAllRounds) {
+  await world.test(t, '200 concurrent callers each get a snapshot', async (t, kv) => {
+    await kv.set('shared', 1);
+    const read = async (): Promise<unknown> => {
+      await using snapshot = await kv.snapshot();
+      return (await snapshot.get('shared')).value;
+    };
+    t.strictSame(new Set(await Promise.all(Array.from({ length: 200 }, read))), new Set([1]));
+  });
+}
 
 await world.test(t, 'wrong use gets a typed error', async (t, kv) => {
   const snapshot = await kv.snapshot({ range: { prefix: 'account/' } });
@@ -142,14 +145,20 @@ await world.test(t, 'wrong use gets a typed error', async (t, kv) => {
   assertMatch(t, await errorOf(kv.snapshot({ signal: AbortSignal.abort() })), { code: 'ABORTED' });
 });
 
-await t.test('a snapshot is kept while its client is running, and released after the client crashes', async (t) => {
-  const runtime = world.newProcess();
-  const [crashing, kv] = await world.resolve(Promise.all([connect(world.options(runtime)), connect(world.options())]));
-  const [, kept] = await world.resolve(Promise.all([crashing.snapshot(), kv.snapshot()]));
-  runtime.kill();
-  await world.clock.advance(readSnapshotIdleMs + 5_000);
-  t.equal(openSnapshots(world), 3, 'one snapshot is left on each store');
-  t.equal((await world.resolve(kept.get('shared'))).value, 1);
-  await world.resolve(kv.close());
-  t.equal(openSnapshots(world), 0, 'closing the client releases it');
-});
+await furtherTest(
+  t,
+  'a snapshot is kept while its client is running, and released after the client crashes',
+  async (t) => {
+    const runtime = world.newProcess();
+    const [crashing, kv] = await world.resolve(
+      Promise.all([connect(world.options(runtime)), connect(world.options())]),
+    );
+    const [, kept] = await world.resolve(Promise.all([crashing.snapshot(), kv.snapshot()]));
+    runtime.kill();
+    await world.clock.advance(readSnapshotIdleMs + 5_000);
+    t.equal(openSnapshots(world), 3, 'one snapshot is left on each store');
+    t.equal((await world.resolve(kept.get('shared'))).value, 1);
+    await world.resolve(kv.close());
+    t.equal(openSnapshots(world), 0, 'closing the client releases it');
+  },
+);

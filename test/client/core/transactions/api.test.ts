@@ -5,6 +5,7 @@ import { codecs, type Transaction } from '../../../../src/client/index.js';
 import { transactionKeysMax } from '../../../../src/client/limits.js';
 import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { collect, once, times, twoClients } from './support.js';
+import { furtherTest, rounds } from '../../../support/rounds.js';
 
 const { cluster, kv, other } = await twoClients(t);
 t.beforeEach(() => cluster.clear());
@@ -28,7 +29,7 @@ t.test('lists and counts see the writes of the transaction, as a sorted map does
       if ((await tx.count({})) !== model.size) throw new Error('wrong count');
     });
   });
-  await fc.assert(property, { seed: 1, numRuns: 60 });
+  await fc.assert(property, { seed: 1, numRuns: rounds(60) });
 });
 
 t.test('counters and expiry combine within a transaction', async (t) => {
@@ -107,7 +108,7 @@ t.test('update() can keep the expiry, including a concurrent touch, and works on
   t.equal(await kv.increment('n'), 11n);
 });
 
-t.test('checks do not count as mutations, and a write may exceed one command', async (t) => {
+furtherTest(t, 'checks do not count as mutations, and a write may exceed one command', async (t) => {
   const write = kv.atomic();
   for (let at = 0; at < 5_000; at++) write.set(`${'ahnu'[at % 4]}${at}`, at);
   t.ok((await write.commit()).ok);

@@ -5,6 +5,7 @@ import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { collect, once, times } from './support.js';
+import { hasAllRounds } from '../../../support/rounds.js';
 
 /* The tests run in virtual time, so their timeouts do not depend on the machine's speed. */
 
@@ -48,24 +49,26 @@ test('updates of one key from eight clients are queued fairly', async (t) => {
   t.ok(attempts < 260, `${attempts} attempts`);
 });
 
-test('transfers in opposite key orders neither deadlock nor lose money', async (t) => {
-  const accounts = ['a', 'b', 'h', 'i', 'n', 'u'];
-  let attempts = 0;
-  await times(200, (at) =>
-    (at % 2 === 0 ? kv : other).transaction(async (tx) => {
-      attempts++;
-      const from = await tx.get(accounts[at % 6] ?? '');
-      tx.set(from.key, (from.value ?? 0) - 1);
-      const to = await tx.get(accounts[(at * 5 + (at >> 3)) % 6] ?? '');
-      tx.set(to.key, (to.value ?? 0) + 1);
-    }),
-  );
-  t.equal(
-    (await kv.getMany(accounts)).reduce((sum, { value }) => sum + (value ?? 0), 0),
-    0,
-  );
-  t.ok(attempts < 3 * 200, `${attempts} attempts`);
-});
+if (hasAllRounds) {
+  test('transfers in opposite key orders neither deadlock nor lose money', async (t) => {
+    const accounts = ['a', 'b', 'h', 'i', 'n', 'u'];
+    let attempts = 0;
+    await times(200, (at) =>
+      (at % 2 === 0 ? kv : other).transaction(async (tx) => {
+        attempts++;
+        const from = await tx.get(accounts[at % 6] ?? '');
+        tx.set(from.key, (from.value ?? 0) - 1);
+        const to = await tx.get(accounts[(at * 5 + (at >> 3)) % 6] ?? '');
+        tx.set(to.key, (to.value ?? 0) + 1);
+      }),
+    );
+    t.equal(
+      (await kv.getMany(accounts)).reduce((sum, { value }) => sum + (value ?? 0), 0),
+      0,
+    );
+    t.ok(attempts < 3 * 200, `${attempts} attempts`);
+  });
+}
 
 /** Takes an item from the stock, and numbers the order by a count of the buyer's earlier orders. */
 function placeOrder(client: Kv<number>, buyer: number, onAttempt?: () => void): Promise<number> {

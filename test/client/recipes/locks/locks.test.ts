@@ -5,6 +5,7 @@ import { leaseEntriesMax, leaseTtlMsMax, lockWaitersMax } from '../../../../src/
 import { assertMatch, assertThrows } from '../../../support/assertions.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { errorOf } from '../../support/set_up.js';
+import { hasAllRounds } from '../../../support/rounds.js';
 
 const world = await SimWorld.start({ splitKeys: ['m'] });
 const ttl = 8_000;
@@ -129,17 +130,19 @@ await world.test(t, 'entries of a lease live as long as it does', async (t, kv) 
   t.equal((await errorOf(kv.set('both', 1, { lease, expireIn: 5 }))).details['reason'], 'WITH_LEASE');
 });
 
-await world.test(t, 'all entries of a large lease are renewed', async (t, kv) => {
-  const lease = await kv.lease({ ttl });
-  for (let part = 0; part < 10; part++) {
-    const write = kv.atomic();
-    for (let i = 0; i < 100; i++) write.set(['many', part, i], i, { lease });
-    await write.commit();
-  }
-  await world.pass(3 * ttl);
-  t.equal(lease.signal.aborted, false);
-  await lease.release();
-});
+if (hasAllRounds) {
+  await world.test(t, 'all entries of a large lease are renewed', async (t, kv) => {
+    const lease = await kv.lease({ ttl });
+    for (let part = 0; part < 10; part++) {
+      const write = kv.atomic();
+      for (let i = 0; i < 100; i++) write.set(['many', part, i], i, { lease });
+      await write.commit();
+    }
+    await world.pass(3 * ttl);
+    t.equal(lease.signal.aborted, false);
+    await lease.release();
+  });
+}
 
 await world.test(t, 'the waiters of a lock and the entries of a lease are limited', async (t, kv) => {
   const lease = await kv.lease({ ttl });

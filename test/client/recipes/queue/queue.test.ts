@@ -6,6 +6,7 @@ import { codecs, connect, type Delivery, type Kv, type Queue, SkerryError } from
 import { assertMatch, assertThrows } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
+import { hasAllRounds } from '../../../support/rounds.js';
 
 const world = await SimWorld.start({ splitKeys: ['m'] });
 const hashed = await SimWorld.start({ shards: 4 });
@@ -233,22 +234,24 @@ function fill(kv: Kv, name: string, count: number): Promise<unknown> {
   return Promise.all(Array.from({ length: count }, (_, i) => kv.enqueue(name, i, { timeoutMs: 60_000 })));
 }
 
-await world.test(t, 'many consumers handle each message once, and lose few claims to each other', async (t, kv) => {
-  const count = 300;
-  await fill(kv, 'shared', count);
-  const shardId = must(world.shardIds().at(-1), 'the shard of the queues');
-  const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
-  const before = machine.writeCount;
-  const seen: unknown[] = [];
-  const clients = await Promise.all(Array.from({ length: 12 }, () => connect(world.options())));
-  for (const client of clients) client.queue('shared').consume(({ value }) => seen.push(value));
-  await drained(kv.queue('shared'));
-  t.strictSame([seen.length, new Set(seen).size], [count, count]);
-  // A message takes two writes. It would take 13 if all consumers claimed the first one.
-  const writes = (machine.writeCount - before) / count;
-  t.ok(writes < 3, `${writes} writes per message`);
-  await Promise.all(clients.map((client) => client.close()));
-});
+if (hasAllRounds) {
+  await world.test(t, 'many consumers handle each message once, and lose few claims to each other', async (t, kv) => {
+    const count = 300;
+    await fill(kv, 'shared', count);
+    const shardId = must(world.shardIds().at(-1), 'the shard of the queues');
+    const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
+    const before = machine.writeCount;
+    const seen: unknown[] = [];
+    const clients = await Promise.all(Array.from({ length: 12 }, () => connect(world.options())));
+    for (const client of clients) client.queue('shared').consume(({ value }) => seen.push(value));
+    await drained(kv.queue('shared'));
+    t.strictSame([seen.length, new Set(seen).size], [count, count]);
+    // A message takes two writes. It would take 13 if all consumers claimed the first one.
+    const writes = (machine.writeCount - before) / count;
+    t.ok(writes < 3, `${writes} writes per message`);
+    await Promise.all(clients.map((client) => client.close()));
+  });
+}
 
 await world.test(t, 'no message is lost when a consumer dies and a store is killed', async (t, kv) => {
   await fill(kv, 'faults', messageCount);

@@ -1,0 +1,88 @@
+// The parts of the nightly tier. Every long test file that no part lists runs in `.ci/run`.
+
+/**
+ * `files` are parts of paths below test/. The files of `reruns` belong to another tier, and run again with
+ * `env`, which receives the first seed of the night.
+ */
+export const nightlyParts = {
+  runtimes: {
+    subject: 'other runtimes, package managers and test runners',
+    files: ['packages/runtimes.', 'frontends/deno_kv/deno.', 'client/adapters/', 'support/setup_command.'],
+  },
+  harper: {
+    subject: 'the second RocksDB binding',
+    files: ['/harper_binding.'],
+  },
+  releases: {
+    subject: 'the releases before the latest',
+    files: [
+      'compat/bounded_staleness.',
+      'compat/cluster_version.',
+      'compat/format1.',
+      'compat/migration.',
+      'compat/mirror.',
+      'compat/older_upgrades.',
+      'compat/placement_recovery.',
+      'compat/stored_data_317fdd80.',
+      'compat/stored_data_4643a14e.',
+      'compat/wire_version1.',
+    ],
+  },
+  faults: {
+    subject: 'network faults, fuzzers, and crashes of the tools',
+    files: [
+      'cluster/client_exit.',
+      'cluster/network_faults.',
+      'fuzz/',
+      'sim/placement_loss.',
+      'sim/regressions.',
+      'storage/accelerator/crashes.',
+      'storage/accelerator/slow_disk_contract.',
+      'tools/backup/model.',
+      'tools/mirror/kills.',
+      'tools/mirror/large_writes.',
+      'tools/salvage/crashes.',
+    ],
+  },
+  tools: {
+    subject: 'the benchmarks, the playground and the dashboard',
+    files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/diagnosis.'],
+  },
+  seeds: {
+    subject: '500 seeds of the simulator',
+    files: ['sim/many_seeds.'],
+    env: (seed) => ({ SEED: String(seed) }),
+  },
+  random: {
+    subject: 'the other randomized tests, with new seeds',
+    files: [],
+    reruns: [
+      'cluster/network_partitions.',
+      'consensus/host/chaos.',
+      'consensus/log/model.',
+      'consensus/raft/random_group.',
+      'frontends/redis/extremes.',
+      'frontends/redis/rank_index.',
+    ],
+    env: (seed) => ({
+      SEED: String(seed),
+      SKERRY_SEED: String(seed),
+      SKERRY_CHAOS_SEED: String(seed),
+      RAFT_SEEDS: `${seed}..${seed + 199}`,
+    }),
+  },
+};
+
+export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);
+
+export const matches = (file, pattern) => file.includes(pattern.startsWith('/') ? pattern : `test/${pattern}`);
+
+/** Returns `quick`, `long`, or the name of the nightly part to which a test file belongs. */
+export function findTier(file) {
+  if (!isLong(file)) return 'quick';
+  const isListed = ([, { files }]) => files.some((pattern) => matches(file, pattern));
+  return Object.entries(nightlyParts).find(isListed)?.[0] ?? 'long';
+}
+
+export const isInPart = (file, name) =>
+  findTier(file) === name || (nightlyParts[name].reruns ?? []).some((pattern) => matches(file, pattern));

@@ -1,0 +1,15 @@
+import type { Test } from 'tap';
+
+/*
+ * `npm test` runs only the first rounds of the heaviest quick files. ALL_ROUNDS=1 adds the further rounds.
+ * The runner sets it for `.ci/run`, for `--all`, and for files that are selected by a word.
+ */
+export const hasAllRounds = process.env['ALL_ROUNDS'] === '1';
+
+/** Returns how many of `all` seeds or repetitions to run. */
+export const rounds = (all: number): number => (hasAllRounds ? all : Math.ceil(all / 5));
+
+/** Adds a test that belongs to the further rounds, because it needs over a second of CPU time. */
+export function furtherTest(t: Test, name: string, body: (t: Test) => unknown): void {
+  if (hasAllRounds) void t.test(name, body);
+}
