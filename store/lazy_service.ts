@@ -1,5 +1,5 @@
 import type { EventEmitter } from 'node:events';
-import { type ServiceDefinition, status, type UntypedServiceImplementation } from '@grpc/grpc-js';
+import { status, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import type { Logger } from '../src/base/logger.js';
 import type { GrpcService } from '../src/net/transport/port/grpc_server.js';
 
@@ -22,11 +22,15 @@ export class LazyService {
   #loaded: LoadedService | null = null;
   #isClosed = false;
 
-  constructor(definition: ServiceDefinition, load: () => Promise<LoadedService>, logger: Logger) {
+  constructor(
+    { definition, bounds }: Omit<GrpcService, 'implementation'>,
+    load: () => Promise<LoadedService>,
+    logger: Logger,
+  ) {
     this.#load = load;
     this.#logger = logger;
     const handlers = Object.keys(definition).map((method) => [method, this.#createHandler(method)]);
-    this.service = { definition, implementation: Object.fromEntries(handlers) as UntypedServiceImplementation };
+    this.service = { definition, bounds, implementation: Object.fromEntries(handlers) as UntypedServiceImplementation };
   }
 
   async close(): Promise<void> {

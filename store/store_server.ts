@@ -1,6 +1,5 @@
 import { uptime } from 'node:os';
 import type { Registry } from 'prom-client';
-import type { AuthResult, Credentials } from '../src/access/authenticator.js';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
@@ -31,6 +30,9 @@ import { debugService } from './debug_service.js';
 import { storeMetrics } from './store_metrics.js';
 import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
 import type { ConnectOptions } from '../src/frontends/gateway/index.js';
+import type { Admit } from '../src/frontends/shared/caller.js';
+import { OpenStreams } from '../src/frontends/shared/open_streams.js';
+import { gatewayRequestBounds } from '../src/net/transport/limits.js';
 import { GatewayService } from '../src/net/gen/skerry/gateway/v1/gateway.js';
 import { LazyService, type LoadedService } from './lazy_service.js';
 import type { RedisServer } from '../src/frontends/redis/index.js';
@@ -216,13 +218,14 @@ export class StoreServer {
       clients.accept(stream, identity);
     });
     let registry: Registry | null = null;
-    const services = this.#createServices(store, () => registry);
+    const streams = new OpenStreams(runtime, (id) => id === storeId || transport.isConnected(id));
+    const services = this.#createServices(store, streams, () => registry);
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger, isServing: false });
     await this.#registration.announce(lineage);
     this.#checkOpen();
     await store.start();
     this.#grpc.setServing(true);
-    await this.#startFrontends(store, frontends);
+    await this.#startFrontends(store, streams, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
     registry = storeMetrics(store, this.#raftLog, transport);
     this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
@@ -246,7 +249,7 @@ export class StoreServer {
     return this.#lineage;
   }
 
-  #createServices(store: Store, registry: () => Registry | null): GrpcService[] {
+  #createServices(store: Store, streams: OpenStreams, registry: () => Registry | null): GrpcService[] {
     const { logger, fatal } = this.#options;
     const recovery = {
       store,
@@ -255,7 +258,8 @@ export class StoreServer {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: this.#tls !== null,
     };
-    this.#gateway = new LazyService(GatewayService, () => this.#loadGateway(store), logger);
+    const gateway = { definition: GatewayService, bounds: gatewayRequestBounds };
+    this.#gateway = new LazyService(gateway, () => this.#loadGateway(store, streams), logger);
     return [
       kvGrpcService(store.kv),
       this.#gateway.service,
@@ -264,11 +268,13 @@ export class StoreServer {
     ];
   }
 
-  async #loadGateway(store: Store): Promise<LoadedService> {
+  async #loadGateway(store: Store, streams: OpenStreams): Promise<LoadedService> {
     const { Gateway } = await import('../src/frontends/gateway/index.js');
     return new Gateway({
       cluster: () => this.#describeCluster(store),
+      clusterId: store.kv.clusterId,
       admit: (caller) => store.access.admit(caller),
+      streams,
       runtime: store.clusterRuntime,
       logger: this.#options.logger,
     });
@@ -283,13 +289,13 @@ export class StoreServer {
   }
 
   /** Starts the Redis and Deno KV listeners. */
-  async #startFrontends(store: Store, { redis, denoKv }: Frontends): Promise<void> {
+  async #startFrontends(store: Store, streams: OpenStreams, { redis, denoKv }: Frontends): Promise<void> {
     const { config, logger } = this.#options;
     const { redisAddress, denoKvAddress } = config;
     const cluster = this.#describeCluster(store);
     const tls = this.#tls?.accepting ?? null;
-    const admit = (caller: Credentials): AuthResult => store.access.admit(caller);
-    const common = { tls, admit, runtime: store.clusterRuntime, logger };
+    const admit: Admit = (caller) => store.access.admit(caller);
+    const common = { tls, admit, streams, runtime: store.clusterRuntime, logger };
     if (redis !== null && redisAddress !== undefined) {
       this.#redis = await redis.start({
         ...common,

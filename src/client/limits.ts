@@ -214,6 +214,8 @@ export const countedShardsMax = 8;
 export const watchWindow = 8;
 /** How many parts of a watch may scan concurrently. Each holds a page until the consumer takes it. */
 export const watchReadsMax = 16;
+/** The same limit for a range that a store watches for a caller, because the store may have thousands. */
+export const meteredWatchScansMax = 2;
 /** The page size of these scans. */
 export const watchPageRows = 500;
 export const watchKeysMax = 65_536;
@@ -229,6 +231,8 @@ export const lockTtlMsDefault = 15_000;
  */
 export const leaseRenewalShare = 0.25;
 export const leaseHeldShare = 0.75;
+/** A lease that is renewed on request is due a little earlier, because a request may come just too soon. */
+export const leaseDueShare = 0.2;
 /** The maximum entries per lease. Each costs three or four small writes per TTL. */
 export const leaseEntriesMax = 10_000;
 /**

@@ -19,10 +19,12 @@ function setUp(failures = 0) {
     if (++counts.loads <= failures) throw new Error('the file is missing');
     return {
       service: { definition: GatewayService, implementation: { get } },
-      close: async () => void counts.closes++,
+      close: async () => {
+        counts.closes++;
+      },
     };
   };
-  const lazy = new LazyService(GatewayService, load, silentLogger);
+  const lazy = new LazyService({ definition: GatewayService }, load, silentLogger);
   const handlers = lazy.service.implementation as unknown as Record<'get' | 'watch', (...args: unknown[]) => void>;
   return { lazy, counts, handlers, get: () => new Promise((resolve) => handlers.get(createCall(), resolve)) };
 }

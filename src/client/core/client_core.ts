@@ -147,6 +147,16 @@ export class ClientCore implements RouterPort, TransactionPort {
     }));
   }
 
+  /** Whether at least half of the cached shards have a majority of their voters on reachable stores. */
+  reachesShards(isReachable: (storeId: number) => boolean): boolean {
+    const { shards } = this.#router.cache;
+    const reached = shards.filter(({ replicas }) => {
+      const voters = replicas.filter(({ voter }) => voter);
+      return 2 * voters.filter(({ storeId }) => isReachable(storeId)).length > voters.length;
+    });
+    return 2 * reached.length >= shards.length;
+  }
+
   /** Returns the cached shard that contains a key, or null if there is none. */
   findShard(userKey: Buffer): CachedShard | null {
     return this.#router.cache.find(this.encodedKey(userKey));

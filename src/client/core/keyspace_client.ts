@@ -21,7 +21,7 @@ import { type ConnectOptions, toCoreOptions } from './connect_options.js';
 import { KeyspaceHistory } from './history/keyspace_history.js';
 import { MirrorAccess } from './history/mirror_access.js';
 import type { ClientMutation } from './mutations.js';
-import type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
+import type { BufferMeter, KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
 import type { Committed, RunnerOptions } from './transactions/runner.js';
 import { parseSubject, Watch } from './watch/watch.js';
@@ -159,11 +159,12 @@ export class KeyspaceClient {
   watch(
     what: KeyLike | readonly KeyLike[] | UserKeyRange,
     options: WatchOptions = noOptions,
+    meter?: BufferMeter,
   ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> {
     check.checkOptionNames(options, check.watchOptionNames);
     const waitTimeoutMs = options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs);
     const subject = parseSubject(what, options.sinceRevision, this.#core.keyspace.partitioning);
-    const watch = new Watch(this.#core, subject, waitTimeoutMs);
+    const watch = new Watch(this.#core, subject, waitTimeoutMs, meter);
     if (options.signal !== undefined) watch.follow(options.signal, this.#watches);
     return watch;
   }
@@ -226,6 +227,11 @@ export class KeyspaceClient {
 
   shards(): readonly KnownShard[] {
     return this.#core.shards();
+  }
+
+  /** Whether a store that reaches these stores can use most of the keyspace, by the route cache. */
+  reachesShards(isReachable: (storeId: number) => boolean): boolean {
+    return this.#core.reachesShards(isReachable);
   }
 
   /** Returns the id of a key's shard from the route cache, or 0 if it is unknown. */

@@ -53,3 +53,6 @@ export type WriteAnswer =
       /** The keys of the checks that failed. */
       readonly conflicts: readonly Buffer[];
     };
+
+/** Receives each change of the bytes that a watch or feed buffers. A frontend bounds their sum with it. */
+export type BufferMeter = (bytes: number) => void;

@@ -141,6 +141,8 @@ export class List<T> implements AsyncIterable<Entry<T>> {
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */
 export function decodeCursor(cursor: unknown, field = 'after'): Buffer | undefined {
   if (cursor === undefined || cursor === null || cursor === '') return undefined;
-  if (typeof cursor === 'string' && /^[\w-]{2,}$/.test(cursor)) return Buffer.from(cursor, 'base64url');
+  // The decoder ignores what it does not understand, so only a text that it can reproduce is a cursor.
+  const key = typeof cursor === 'string' ? Buffer.from(cursor, 'base64url') : null;
+  if (key?.toString('base64url') === cursor) return key;
   throw invalidArgument(field, 'MALFORMED', `${field} must be the cursor of an earlier list`);
 }

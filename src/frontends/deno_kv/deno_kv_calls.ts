@@ -1,22 +1,23 @@
 import { createHash } from 'node:crypto';
-import type { AuthResult } from '../../access/authenticator.js';
-import type { KeyspacePermissions } from '../../access/permissions.js';
+import type { BufferMeter } from '../../client/core/raw_types.js';
 import * as wire from '../../net/gen/skerry/deno/v1/kv_connect.js';
+import type { AccessNeed } from '../shared/index.js';
 import { atomicWrite, type DenoWrite } from './data/atomic_write.js';
 import { denoMessagesPrefix } from '../../net/wire/frontend_rows.js';
 import { checkRanges, checkWatchedKeys, checkWrite } from './data/request_limits.js';
-import { type ReadRange, readSnapshot, type Source } from './data/snapshot_read.js';
+import { readSnapshot, type Source } from './data/snapshot_read.js';
 import { DenoKvError, encodeVersionstamp } from './data/values.js';
 import { watchKeys } from './data/watch_keys.js';
 import { HttpError } from './http_error.js';
 import { metadataMs } from './limits.js';
 import { decodeRanges, toWireEntry, decodeWrite } from './messages.js';
 
-/**
- * Returns the caller's current permissions, or null if it is unrestricted.
- * @throws HttpError
- */
-export type DatabasePermissions = () => KeyspacePermissions | null;
+/** Checks the caller's current grants in the database. Both methods throw if it is not authenticated. */
+export interface DatabaseAccess {
+  may(need: AccessNeed): boolean;
+  /** @throws SkerryError PERMISSION_DENIED */
+  require(need: AccessNeed): void;
+}
 
 /** The data path endpoints for all protocol versions. The second one serves eventually consistent reads. */
 export const dataPath = '/data';
@@ -59,22 +60,22 @@ function supportedVersions(body: Buffer): readonly unknown[] {
 
 export async function snapshotRead(
   database: Source,
-  permissions: DatabasePermissions,
+  access: DatabaseAccess,
   body: Buffer,
   isEventual: boolean,
 ): Promise<Uint8Array> {
   const ranges = decodeRanges(decodeBody(wire.SnapshotRead, body));
   checkRanges(ranges);
-  const { read = null } = permissions() ?? {};
-  // The npm package `@deno/kv` gets a key by reading the first entry at or after it. That entry may be one
-  // that the caller cannot read, so the results are filtered.
-  const mayRead = ({ start, end, limit }: ReadRange): boolean =>
-    read === null || read.hasRange(start, end) || (limit === 1 && read.has(start));
-  if (!ranges.every(mayRead)) throw permissionError('read');
+  const mayRead = (key: Buffer): boolean => access.may({ of: 'keys', grant: 'read', keys: [key] });
+  for (const { start, end, limit } of ranges) {
+    // The npm package `@deno/kv` gets a key by reading the first entry at or after it. That entry may be one
+    // that the caller cannot read, so the results are filtered.
+    if (limit !== 1 || !mayRead(start)) access.require({ of: 'range', grant: 'read', start, end });
+  }
   const found = await readSnapshot(database, ranges, isEventual ? { consistency: 'stale' } : {});
   return wire.SnapshotReadOutput.encode({
     ranges: found.map((entries) => ({
-      values: entries.filter(({ key }) => read === null || read.has(key)).map(toWireEntry),
+      values: entries.filter(({ key }) => mayRead(key)).map(toWireEntry),
     })),
     readDisabled: false,
     readIsStronglyConsistent: !isEventual,
@@ -82,10 +83,10 @@ export async function snapshotRead(
   }).finish();
 }
 
-export async function write(database: Source, permissions: DatabasePermissions, body: Buffer): Promise<Uint8Array> {
+export async function write(database: Source, access: DatabaseAccess, body: Buffer): Promise<Uint8Array> {
   const request = decodeWrite(decodeBody(wire.AtomicWrite, body));
   checkWrite(request, database.runtime.wallMs());
-  authorizeWrite(request, permissions());
+  authorizeWrite(request, access);
   const result = await atomicWrite(database, request);
   return wire.AtomicWriteOutput.encode({
     status: result.ok ? wire.WriteStatus.SUCCESS : wire.WriteStatus.CHECK_FAILURE,
@@ -94,27 +95,28 @@ export async function write(database: Source, permissions: DatabasePermissions, 
   }).finish();
 }
 
-function authorizeWrite({ checks, mutations, messages }: DenoWrite, permissions: KeyspacePermissions | null): void {
-  if (permissions === null) return;
-  if (!checks.every(({ key }) => permissions.read.has(key) || permissions.write.has(key)))
-    throw permissionError('read');
+function authorizeWrite({ checks, mutations, messages }: DenoWrite, access: DatabaseAccess): void {
+  access.require({ of: 'keys', grant: 'either', keys: checks.map(({ key }) => key) });
   const undelivered = messages.flatMap(({ keysIfUndelivered }) => keysIfUndelivered.map((key) => Buffer.from(key)));
   const written = [...mutations.map(({ key }) => key), ...undelivered, ...messages.map(() => denoMessagesPrefix)];
-  if (!written.every((key) => permissions.write.has(key))) throw permissionError('write');
+  access.require({ of: 'keys', grant: 'write', keys: written });
+}
+
+/** @throws DenoKvError */
+export function decodeWatchedKeys(body: Buffer): Buffer[] {
+  const keys = decodeBody(wire.Watch, body).keys.map(({ key }) => Buffer.from(key));
+  checkWatchedKeys(keys);
+  return keys;
 }
 
 /** Yields the states of the watched keys as length-prefixed messages. */
 export async function* watch(
   database: Source,
-  permissions: DatabasePermissions,
-  body: Buffer,
+  keys: readonly Buffer[],
   signal: AbortSignal,
+  meter: BufferMeter,
 ): AsyncGenerator<Uint8Array, void, undefined> {
-  const keys = decodeBody(wire.Watch, body).keys.map(({ key }) => Buffer.from(key));
-  checkWatchedKeys(keys);
-  for await (const entries of watchKeys(database, keys, signal)) {
-    const { read = null } = permissions() ?? {};
-    if (read !== null && !keys.every((key) => read.has(key))) throw permissionError('read');
+  for await (const entries of watchKeys(database, keys, signal, meter)) {
     // Always send all entries, because Deno treats one that is omitted as unchanged as if it were deleted.
     const outputs = entries.map((entry) => ({
       changed: true,
@@ -129,16 +131,6 @@ export function addLengthPrefix(message: Uint8Array): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32LE(message.length);
   return Buffer.concat([length, message]);
-}
-
-/** The error for an authenticated caller that lacks a grant. */
-function permissionError(grant: 'read' | 'write'): HttpError {
-  return new HttpError(403, `this user needs the ${grant} grant for these keys`);
-}
-
-export function resolvePermissions({ error, permissions }: AuthResult, keyspaceId: number): KeyspacePermissions | null {
-  if (error !== undefined) throw new HttpError(401, error.message);
-  return permissions === null ? null : permissions.forKeyspace(keyspaceId);
 }
 
 function decodeBody<T>(type: { readonly decode: (bytes: Uint8Array) => T }, body: Buffer): T {

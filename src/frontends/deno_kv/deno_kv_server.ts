@@ -1,16 +1,26 @@
 import type { Writable } from 'node:stream';
-import type { AuthResult, Credentials } from '../../access/authenticator.js';
 import { parseBearerToken, hashToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, within } from '../../base/runtime.js';
 import { type KeyspaceOptions, KeyspaceOpener } from '../../client/core/open_keyspace.js';
+import { SkerryError } from '../../client/errors.js';
 import { type HttpExchange, startHttpExchanges } from '../../net/transport/port/http_exchanges.js';
 import type { SocketServer } from '../../net/transport/port/socket_server.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../net/transport/port/tls_acceptor.js';
+import { type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import type { Source } from './data/snapshot_read.js';
 import * as calls from './deno_kv_calls.js';
 import { HttpError, serviceUnavailable, toHttpError } from './http_error.js';
-import { arrivingBytesMax, closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, watchPingMs } from './limits.js';
+import {
+  arrivingBytesMax,
+  closeGraceMs,
+  openWaitMs,
+  requestBytesMax,
+  requestMsMax,
+  responsePartBytes,
+  watchPingMs,
+} from './limits.js';
+import { PacedBody } from './paced_body.js';
 
 export interface DenoKvServerOptions {
   /** The host:port to listen on. Port 0 picks a free port. */
@@ -18,7 +28,8 @@ export interface DenoKvServerOptions {
   readonly tls: ServerTls | null;
   /** How to reach the cluster, and the keyspace of the database. It is created if it does not exist. */
   readonly cluster: KeyspaceOptions;
-  readonly admit: (caller: Credentials) => AuthResult;
+  readonly admit: Admit;
+  readonly streams: OpenStreams;
   readonly runtime: Runtime;
   readonly logger: Logger;
 }
@@ -90,13 +101,16 @@ export class DenoKvServer {
   async #handleRequest(exchange: HttpExchange): Promise<void> {
     const { socket, url } = exchange;
     const token = this.#parseToken(exchange);
-    const caller = { identity: getSocketIdentity(socket), tokenHash: hashToken(token) };
+    const { admit, cluster } = this.#options;
+    const caller = new FrontendCaller(admit, { identity: getSocketIdentity(socket), tokenHash: hashToken(token) });
     const database = await within(this.#options.runtime, openWaitMs, this.#database);
     if (database === null) throw new HttpError(serviceUnavailable, 'this store is not connected to its cluster yet');
     if (this.#abortController.signal.aborted) throw new HttpError(serviceUnavailable, 'this store is shutting down');
-    const permissions: calls.DatabasePermissions = () =>
-      calls.resolvePermissions(this.#options.admit(caller), database.client.keyspaceId);
-    permissions();
+    const access: calls.DatabaseAccess = {
+      may: (need) => caller.may(database.client.keyspaceId, need),
+      require: (need) => caller.require({ id: database.client.keyspaceId, name: cluster.keyspace }, need),
+    };
+    access.require({ of: 'anything', grant: 'read' });
     this.#databaseIds.add(calls.computeDatabaseId(database));
     const body = await this.#read(exchange);
     const [path = ''] = url.split('?');
@@ -110,13 +124,13 @@ export class DenoKvServer {
     checkHeaders(exchange, this.#databaseIds);
     switch (call) {
       case '/snapshot_read':
-        send(exchange, await calls.snapshotRead(database, permissions, body, isEventual));
+        this.#send(exchange, await calls.snapshotRead(database, access, body, isEventual));
         return;
       case '/atomic_write':
-        send(exchange, await calls.write(database, permissions, body));
+        this.#send(exchange, await calls.write(database, access, body));
         return;
       case '/watch':
-        return this.#stream(exchange, (signal) => calls.watch(database, permissions, body, signal));
+        return this.#watch(exchange, database, access, calls.decodeWatchedKeys(body));
       default:
         throw new HttpError(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
     }
@@ -157,21 +171,46 @@ export class DenoKvServer {
     }
   }
 
-  async #stream(exchange: HttpExchange, frames: (signal: AbortSignal) => AsyncIterable<Uint8Array>): Promise<void> {
+  /** Sends the response to a read or write. It is in the account of streams until the client has read it. */
+  #send(exchange: HttpExchange, message: Uint8Array): void {
+    const response = exchange.respond(200, 'application/x-protobuf');
+    if (message.length <= responsePartBytes) {
+      response.end(message);
+      return;
+    }
+    const body = new PacedBody(this.#options.streams, exchange, { source: () => null, check: () => undefined });
+    void body.write(response, message).then(() => response.end());
+  }
+
+  async #watch(exchange: HttpExchange, database: Source, access: calls.DatabaseAccess, keys: Buffer[]): Promise<void> {
+    const { streams, runtime } = this.#options;
+    const need = { of: 'keys', grant: 'read', keys } as const;
+    access.require(need);
     const disconnected = new AbortController();
     const { signal } = disconnected;
     void exchange.closed.then(() => disconnected.abort());
     // Abort the stream, because it would never end if the client does not read. The client then retries.
     this.#abortController.signal.addEventListener('abort', () => exchange.cut(), { signal });
+    const check = (): void => {
+      try {
+        access.require(need);
+      } catch (error) {
+        if (!(error instanceof SkerryError)) throw error;
+        // The client retries, and then gets the error.
+        exchange.cut();
+      }
+    };
+    const body = new PacedBody(streams, exchange, { source: () => database.client, check });
     let response: Writable | null = null;
-    const ping = this.#options.runtime.every(watchPingMs, () => {
-      if (response?.writableNeedDrain === false) response.write(calls.addLengthPrefix(Buffer.alloc(0)));
+    const ping = runtime.every(watchPingMs, () => {
+      if (response !== null && !body.isWriting) void body.write(response, calls.addLengthPrefix(Buffer.alloc(0)));
     });
     try {
-      for await (const frame of frames(signal)) {
-        response ??= exchange.respond(200, 'application/octet-stream');
+      await streams.waitForMemory(signal);
+      for await (const frame of calls.watch(database, keys, signal, body.meter)) {
+        access.require(need);
         // Backpressure: changes are coalesced in the store while the client does not read.
-        if (!response.write(frame)) await waitForDrain(response);
+        await body.write((response ??= exchange.respond(200, 'application/octet-stream')), frame);
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -181,20 +220,6 @@ export class DenoKvServer {
     }
     response?.end();
   }
-}
-
-function send(exchange: HttpExchange, message: Uint8Array): void {
-  exchange.respond(200, 'application/x-protobuf').end(message);
-}
-
-function waitForDrain(response: Writable): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      response.off('drain', end).off('close', end);
-      resolve();
-    };
-    response.once('drain', end).once('close', end);
-  });
 }
 
 function checkHeaders({ headers }: HttpExchange, databaseIds: ReadonlySet<string>): void {

@@ -46,6 +46,8 @@ export function toHttpError(error: unknown): HttpError {
     const remedy = 'read the entries before you retry';
     return new HttpError(unknownOutcome, `the outcome of this write is unknown: ${remedy} (${message})`);
   }
+  if (code === 'UNAUTHENTICATED') return new HttpError(401, message);
+  if (code === 'PERMISSION_DENIED') return new HttpError(403, message);
   return transientCodes.has(code)
     ? new HttpError(serviceUnavailable, `${message}; nothing was written`)
     : new HttpError(400, message);

@@ -1,7 +1,6 @@
-import { Metadata, status, type StatusObject } from '@grpc/grpc-js';
+import { status, type StatusObject } from '@grpc/grpc-js';
 import type { SkerryError, SkerryErrorCode } from '../../client/errors.js';
-import { ErrorInfo, RetryInfo, Status } from '../../net/gen/google/rpc/status_details.js';
-import { encodeGenerated } from '../../net/wire/generated_messages.js';
+import { toErrorStatus } from '../../net/transport/port/error_status.js';
 import { statusTextBytesMax } from './limits.js';
 
 /** Proxies and client libraries retry UNAVAILABLE, so a write with an unknown outcome never has that code. */
@@ -43,8 +42,6 @@ const requestFields: ReadonlyMap<string, string> = new Map([
 ]);
 const optionNames = /\b(?:expireInMs|ttl|maxStaleness|sinceRevision|fullScan)\b(?: \(--full-scan\))?/g;
 
-const typePrefix = 'type.googleapis.com/google.rpc.';
-
 /** Converts an error to a status with google.rpc.ErrorInfo and, if a delay is known, google.rpc.RetryInfo. */
 export function toCallStatus(error: SkerryError, isWrite: boolean): StatusObject {
   const isUnknown =
@@ -54,22 +51,16 @@ export function toCallStatus(error: SkerryError, isWrite: boolean): StatusObject
   const code = statusCodes[reason];
   const inRequestTerms = (text: string): string => (reason === 'INVALID_ARGUMENT' ? renameOptions(text) : text);
   const message = shorten(inRequestTerms(error.message));
-  const info: ErrorInfo = { reason, domain: 'skerry', metadata: {} };
+  const metadata: Record<string, string> = {};
   const fields = { ...error.details, retryable: error.retryable && !mayBeApplied, mayBeApplied };
   for (const [name, value] of Object.entries<unknown>(fields)) {
     const isScalar = typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean';
     if (!isScalar || name === 'kind' || name === 'maybeApplied') continue;
-    info.metadata[toSnakeCase(name)] = shorten(inRequestTerms(String(value)));
+    metadata[toSnakeCase(name)] = shorten(inRequestTerms(String(value)));
   }
-  const details = [{ typeUrl: `${typePrefix}ErrorInfo`, value: encodeGenerated(ErrorInfo, info) }];
   const { retryAfterMs } = error.details;
-  if (typeof retryAfterMs === 'number' && !mayBeApplied) {
-    const retryDelay = { seconds: Math.floor(retryAfterMs / 1000), nanos: Math.floor((retryAfterMs % 1000) * 1e6) };
-    details.push({ typeUrl: `${typePrefix}RetryInfo`, value: encodeGenerated(RetryInfo, { retryDelay }) });
-  }
-  const metadata = new Metadata();
-  metadata.set('grpc-status-details-bin', encodeGenerated(Status, { code, message, details }));
-  return { code, details: message, metadata };
+  const delayMs = typeof retryAfterMs === 'number' && !mayBeApplied ? retryAfterMs : undefined;
+  return toErrorStatus(code, message, { reason, metadata }, delayMs);
 }
 
 function renameOptions(text: string): string {

@@ -4,26 +4,33 @@ import type { KeyChange } from '../../client/core/watch/watch_part.js';
 import { invalidArgument } from '../../client/errors.js';
 import { tokenBytes } from '../../model/encoded_key.js';
 import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
-import { Change, ChangeType } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import { Change, ChangesResponse, ChangeType } from '../../net/gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { decodeRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { isReserved, selectRange, toEntry } from './key_selection.js';
-import { entryOverheadBytes, responseBytesMax } from './limits.js';
+import { entryOverheadBytes, responseBytesMax, streamOpenMs } from './limits.js';
+import type { ResponseStream } from './response_stream.js';
 
 /** The two streams of changes. A caller that does not read holds them back, down to the stores. */
 
-export async function* watch(call: GatewayCall, request: wire.WatchRequest): AsyncGenerator<wire.WatchResponse, void> {
-  const { client } = await call.open(request.keyspace);
+export async function* watch(
+  call: GatewayCall,
+  stream: ResponseStream,
+  request: wire.WatchRequest,
+): AsyncGenerator<wire.WatchResponse, void> {
+  stream.startHeartbeats(request.heartbeatMs, { changes: [], heartbeat: true });
+  const { client } = await call.open(request.keyspace, streamOpenMs);
   const keys = request.keys.map(asBuffer);
   if (keys.length > 0 === (request.range !== undefined)) {
     throw invalidArgument('keys', 'CONTRADICTORY', 'a watch needs either keys or a range; an empty range has all keys');
   }
   const selection = keys.length > 0 ? null : selectRange(call, client.isOrdered, request);
-  call.requireKeys('read', keys);
+  call.require({ of: 'keys', grant: 'read', keys });
+  await stream.waitForMemory();
   const subject = selection?.range ?? (keys.length === 1 ? keys[0] : undefined) ?? keys;
   const sinceRevision = request.sinceRevision === 0 ? undefined : request.sinceRevision;
-  for await (const found of client.watch(subject, { sinceRevision, signal: call.signal })) {
+  for await (const found of client.watch(subject, { sinceRevision, signal: call.signal }, stream.meter)) {
     const shown = selection?.needsFilter === true ? found.filter(({ key }) => !isReserved(key)) : found;
     // An empty response marks the end of the initial state, so omitting changes must not produce one.
     if (shown.length === 0 && found.length > 0) continue;
@@ -33,9 +40,11 @@ export async function* watch(call: GatewayCall, request: wire.WatchRequest): Asy
 
 export async function* changes(
   call: GatewayCall,
+  stream: ResponseStream,
   request: wire.ChangesRequest,
 ): AsyncGenerator<wire.ChangesResponse, void> {
-  const { client } = await call.open(request.keyspace);
+  stream.startHeartbeats(request.heartbeatMs, ChangesResponse.create({ heartbeat: true }));
+  const { client } = await call.open(request.keyspace, streamOpenMs);
   const { history, isOrdered } = client;
   const { range, needsFilter } = selectRange(call, isOrdered, request);
   const bounds = parseBounds(range);
@@ -46,10 +55,14 @@ export async function* changes(
     isOrdered: request.transactions,
     timeoutMs: Infinity,
     signal: call.signal,
+    meter: stream.meter,
   });
+  await stream.waitForMemory();
   for await (const batch of feed.batches()) {
     const all = batch.changes.map((change) => fromLog(change, isOrdered));
     const parts = divide(needsFilter ? all.filter(({ key }) => !isReserved(key)) : all);
+    const batchBytes = all.reduce((sum, change) => sum + sizeOf(change), 0);
+    stream.meter(batchBytes);
     for (const [at, part] of parts.entries()) {
       const continues = at < parts.length - 1;
       yield {
@@ -60,6 +73,7 @@ export async function* changes(
         heartbeat: false,
       };
     }
+    stream.meter(-batchBytes);
   }
 }
 
@@ -79,14 +93,17 @@ function fromLog(change: LoggedChange, isOrdered: boolean): Change {
   return { ...base, type: ChangeType.PUT, key, entry: toEntry(key, decodeRow(change.row)) };
 }
 
+function sizeOf({ key, sortKey, endSortKey, entry }: Change): number {
+  return 2 * key.length + sortKey.length + endSortKey.length + (entry?.value.length ?? 0) + entryOverheadBytes;
+}
+
 /** Divides changes among responses. There is always at least one. */
 function divide(all: readonly Change[]): Change[][] {
   let part: Change[] = [];
   const parts = [part];
   let partBytes = 0;
   for (const change of all) {
-    const { key, sortKey, endSortKey, entry } = change;
-    const bytes = 2 * key.length + sortKey.length + endSortKey.length + (entry?.value.length ?? 0) + entryOverheadBytes;
+    const bytes = sizeOf(change);
     if (part.length > 0 && partBytes + bytes > responseBytesMax) {
       parts.push((part = []));
       partBytes = 0;

@@ -1,20 +1,25 @@
 import type { EventEmitter } from 'node:events';
 import type { Writable } from 'node:stream';
-import type { handleUnaryCall } from '@grpc/grpc-js';
-import { type TimerHandle, within } from '../../base/runtime.js';
+import { type handleUnaryCall, Metadata } from '@grpc/grpc-js';
+import { within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError } from '../../client/errors.js';
 import { type GatewayServer, GatewayService } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import { gatewayRequestBounds } from '../../net/transport/limits.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';
 import { changes, watch } from './feeds.js';
 import { GatewayCall, type GatewayOptions, type GrpcCall } from './gateway_call.js';
 import { KeyspacePool } from './keyspace_pool.js';
-import { closeGraceMs, openStreamsMax, reauthorizeMs } from './limits.js';
+import { closeGraceMs, openStreamsMax } from './limits.js';
 import { holdLock } from './lock_stream.js';
 import { get, range } from './reads.js';
+import { ResponseStream } from './response_stream.js';
 import { deleteKey, increment, put, write } from './writes.js';
 
+type ServedCall = GrpcCall & EventEmitter & { sendMetadata(headers: Metadata): void };
+
+const clusterIdKey = 'skerry-cluster-id';
 const cancelledError = new SkerryError('ABORTED', 'the caller cancelled the call');
 const stoppingError = new SkerryError('STORE_UNAVAILABLE', 'this store is shutting down: retry at another store', {
   retryable: true,
@@ -28,13 +33,13 @@ export class Gateway {
   readonly #streamsMax: number;
   readonly #running = new Set<Promise<void>>();
   readonly #streams = new Set<GatewayCall>();
-  /** It runs only while streams are open. */
-  #reauthorization: TimerHandle | null = null;
+  readonly #headers = new Metadata();
   #isClosing = false;
 
   constructor(options: GatewayOptions, streamsMax = openStreamsMax) {
     this.#options = options;
     this.#streamsMax = streamsMax;
+    this.#headers.set(clusterIdKey, String(options.clusterId));
     this.#pool = new KeyspacePool(() => ({ ...options.cluster(), runtime: options.runtime }));
     const implementation: GatewayServer = {
       get: this.#unary('read', get),
@@ -43,11 +48,11 @@ export class Gateway {
       delete: this.#unary('write', deleteKey),
       increment: this.#unary('write', increment),
       write: this.#unary('write', write),
-      watch: (grpc) => this.#stream(grpc, (call) => watch(call, grpc.request)),
-      changes: (grpc) => this.#stream(grpc, (call) => changes(call, grpc.request)),
-      lock: (grpc) => this.#stream(grpc, (call) => holdLock(call, grpc)),
+      watch: (grpc) => this.#stream(grpc, (call, stream) => watch(call, stream, grpc.request)),
+      changes: (grpc) => this.#stream(grpc, (call, stream) => changes(call, stream, grpc.request)),
+      lock: (grpc) => this.#stream(grpc, (call, stream) => holdLock(call, stream, grpc)),
     };
-    this.service = { definition: GatewayService, implementation };
+    this.service = { definition: GatewayService, implementation, bounds: gatewayRequestBounds };
   }
 
   /** Rejects new calls, ends the streams, and waits briefly for the unary calls. */
@@ -65,47 +70,50 @@ export class Gateway {
     return (grpc, respond) =>
       this.#run(
         grpc,
-        async (call) => respond(null, await handle(call, grpc.request)),
+        async (call) => {
+          const response = await handle(call, grpc.request);
+          grpc.sendMetadata(this.#headers);
+          respond(null, response);
+        },
         (error) => respond(toCallStatus(error, kind === 'write')),
       );
   }
 
-  #stream(grpc: GrpcCall & Writable, produce: (call: GatewayCall) => AsyncIterable<object>): void {
+  #stream(
+    grpc: ServedCall & Writable,
+    produce: (call: GatewayCall, stream: ResponseStream) => AsyncIterable<object>,
+  ): void {
     const serve = async (call: GatewayCall): Promise<void> => {
       if (this.#streams.size >= this.#streamsMax) {
         const message = `this store has ${this.#streams.size} open watches, feeds and locks: retry at another store`;
         throw new SkerryError('SERVER_BUSY', message, { retryable: true, details: { limit: 'gateway_streams' } });
       }
+      // A caller that has not been authenticated must not be able to make the store read or send a message.
+      call.authorize();
       this.#streams.add(call);
-      this.#reauthorization ??= this.#options.runtime.every(reauthorizeMs, () => this.#reauthorize());
+      const stream = new ResponseStream(this.#options, call, grpc, () => grpc.sendMetadata(this.#headers));
       try {
-        for await (const response of produce(call)) {
+        for await (const response of produce(call, stream)) {
           call.authorize();
-          await send(grpc, response, call.signal);
+          await stream.send(response);
         }
         grpc.end();
       } catch (error) {
         // An operation that was aborted does not know why.
         throw call.signal.aborted ? call.signal.reason : error;
       } finally {
+        stream.close();
         this.#streams.delete(call);
-        if (this.#streams.size === 0) {
-          this.#reauthorization.cancel();
-          this.#reauthorization = null;
-        }
       }
     };
     // grpc-js takes an error event as the status of the stream.
     this.#run(grpc, serve, (error) => grpc.emit('error', toCallStatus(error, false)));
   }
 
-  #run(
-    grpc: GrpcCall & EventEmitter,
-    serve: (call: GatewayCall) => Promise<void>,
-    fail: (error: SkerryError) => void,
-  ): void {
-    if (this.#isClosing) {
-      fail(stoppingError);
+  #run(grpc: ServedCall, serve: (call: GatewayCall) => Promise<void>, fail: (error: SkerryError) => void): void {
+    const rejection = this.#isClosing ? stoppingError : this.#checkCluster(grpc);
+    if (rejection !== null) {
+      fail(rejection);
       return;
     }
     const call = new GatewayCall(this.#options, this.#pool, grpc);
@@ -121,6 +129,14 @@ export class Gateway {
     this.#running.add(running);
   }
 
+  /** It comes before authentication, because the caller's token is unknown in another cluster. */
+  #checkCluster({ metadata }: GrpcCall): SkerryError | null {
+    const [requested] = metadata.get(clusterIdKey);
+    if (requested === undefined || requested === String(this.#options.clusterId)) return null;
+    const message = `this store belongs to another cluster than ${clusterIdKey} names: retry at another store`;
+    return new SkerryError('CLUSTER_MISMATCH', message, { retryable: true });
+  }
+
   #explain(error: unknown): SkerryError {
     if (!(error instanceof SkerryError)) {
       this.#options.logger.error({ err: error }, 'a call of the gateway failed unexpectedly');
@@ -133,27 +149,4 @@ export class Gateway {
       ? new SkerryError(stoppingError.code, stoppingError.message, options)
       : new SkerryError('KEYSPACE_NOT_FOUND', 'the keyspace was dropped', options);
   }
-
-  #reauthorize(): void {
-    for (const call of this.#streams) {
-      try {
-        call.authorize();
-      } catch (error) {
-        call.abort(this.#explain(error));
-      }
-    }
-  }
-}
-
-/** Resolves once the connection has accepted the response, which applies backpressure. */
-function send(stream: Writable, response: object, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    signal.throwIfAborted();
-    const abort = (): void => reject(signal.reason as Error);
-    signal.addEventListener('abort', abort);
-    stream.write(response, () => {
-      signal.removeEventListener('abort', abort);
-      resolve();
-    });
-  });
 }

@@ -1,53 +1,59 @@
 import type { ServerUnaryCall } from '@grpc/grpc-js';
-import type { AuthResult, Credentials } from '../../access/authenticator.js';
-import type { KeyCoverage, Permissions } from '../../access/permissions.js';
 import { authorizationKey, hashToken, parseBearerToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
 import { realWallMs } from '../../base/real_time.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { OperationOptions } from '../../client/core/arguments.js';
 import type { ConnectOptions } from '../../client/core/connect_options.js';
-import { toSkerryError } from '../../client/core/router/retry_table.js';
-import { SkerryError } from '../../client/errors.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { SkerryError, type SkerryErrorCode } from '../../client/errors.js';
 import type { Scope } from '../../client/kv/entry.js';
 import { timeoutMsDefault, timeoutMsMax } from '../../client/limits.js';
-import { permissionDenied } from '../../model/wire_errors.js';
 import { getCallIdentity } from '../../net/transport/port/tls_acceptor.js';
+import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import type { KeyspacePool, PooledKeyspace } from './keyspace_pool.js';
 import { deadlineMarginMs, deadlineMarginShare } from './limits.js';
 
 export interface GatewayOptions {
   /** Says how to reach the cluster. The addresses of placement can change. */
   readonly cluster: () => ConnectOptions;
-  readonly admit: (caller: Credentials) => AuthResult;
+  readonly clusterId: number;
+  readonly admit: Admit;
+  readonly streams: OpenStreams;
   readonly runtime: Runtime;
   readonly logger: Logger;
 }
 
 export type GrpcCall = Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext' | 'getDeadline'>;
 
-type Grant = 'read' | 'write';
+const anyGrant: AccessNeed = { of: 'anything', grant: 'read' };
+/** The errors of a connection to a keyspace that depend on its existence or its state. */
+const revealingCodes: ReadonlySet<SkerryErrorCode> = new Set([
+  'KEYSPACE_NOT_FOUND',
+  'FAILED_PRECONDITION',
+  'PERMISSION_DENIED',
+]);
 
 /** One call of the service: its caller, its keyspace, its deadline and its cancellation. */
 export class GatewayCall {
   readonly #options: GatewayOptions;
   readonly #pool: KeyspacePool;
   readonly #token: string | null;
-  readonly #caller: Credentials;
+  readonly #caller: FrontendCaller;
   /** The time by which the response must be sent, on the monotonic clock, or Infinity. */
   readonly #endMs: number;
   readonly #startMs: number;
   readonly #abortController = new AbortController();
-  readonly #required: { readonly grant: Grant; readonly isCovered: (coverage: KeyCoverage) => boolean }[] = [];
-  #keyspace = '';
-  #keyspaceId = 0;
+  readonly #needs: AccessNeed[] = [];
+  #keyspace = { id: 0, name: '' };
   #pooled: PooledKeyspace | null = null;
 
   constructor(options: GatewayOptions, pool: KeyspacePool, grpc: GrpcCall) {
     this.#options = options;
     this.#pool = pool;
     this.#token = parseBearerToken(grpc.metadata.get(authorizationKey)[0]?.toString() ?? '');
-    this.#caller = { identity: getCallIdentity(grpc), tokenHash: this.#token === null ? null : hashToken(this.#token) };
+    const tokenHash = this.#token === null ? null : hashToken(this.#token);
+    this.#caller = new FrontendCaller(options.admit, { identity: getCallIdentity(grpc), tokenHash });
     // grpc-js derives the deadline from the machine's wall clock, which may differ from the cluster time.
     const leftMs = Number(grpc.getDeadline()) - realWallMs();
     this.#startMs = options.runtime.nowMs();
@@ -61,7 +67,7 @@ export class GatewayCall {
 
   /** The name of the caller, or empty if access control is disabled. @throws SkerryError */
   get user(): string {
-    return this.#authenticate()?.user ?? '';
+    return this.#caller.authenticate()?.user ?? '';
   }
 
   /** The time until the caller's deadline, or Infinity. @throws SkerryError DEADLINE_EXCEEDED */
@@ -84,29 +90,36 @@ export class GatewayCall {
     throw new SkerryError('DEADLINE_EXCEEDED', 'the deadline passed before the call could start', { retryable: true });
   }
 
-  /** Authenticates the caller, and returns the client of its keyspace. @throws SkerryError */
-  async open(keyspace: string): Promise<Scope> {
-    const permissions = this.#authenticate();
-    this.#keyspace = keyspace === '' ? 'default' : keyspace;
-    // Without TLS a store cannot prove to the others that it is one, so it uses the caller's token.
-    const needsToken = permissions !== null && this.#options.cluster().tls === undefined;
-    const pooled = (this.#pooled = this.#pool.acquire(this.#keyspace, needsToken ? (this.#token ?? '') : undefined));
-    try {
-      const scope = pooled.scope ?? (await this.#waitForClient(pooled));
-      this.#keyspaceId = scope.client.keyspaceId;
-      return scope;
-    } catch (error) {
-      // Like placement, the gateway does not reveal to a user without grants which keyspaces exist.
-      const isMissing = error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
-      if (isMissing) this.require('read', () => permissions?.forKeyspace(0).hasAnyAccess !== false);
-      throw error;
-    }
+  /** The client of the keyspace, once open() has returned it. */
+  get client(): KeyspaceClient | null {
+    return this.#pooled?.scope?.client ?? null;
   }
 
-  #waitForClient({ opened }: PooledKeyspace): Promise<Scope> {
+  /** Authenticates the caller, and returns the client of its keyspace. @throws SkerryError */
+  async open(keyspace: string, waitMsMax = Infinity): Promise<Scope> {
+    const isRestricted = this.#caller.authenticate() !== null;
+    const name = keyspace === '' ? 'default' : keyspace;
+    // Without TLS a store cannot prove to the others that it is one, so it uses the caller's token.
+    const needsToken = isRestricted && this.#options.cluster().tls === undefined;
+    const pooled = (this.#pooled = this.#pool.acquire(name, needsToken ? (this.#token ?? '') : undefined));
+    let scope: Scope;
+    try {
+      scope = pooled.scope ?? (await this.#waitForClient(pooled, waitMsMax));
+    } catch (error) {
+      // A user without a grant gets the same error whether or not the keyspace exists.
+      const isRevealing = error instanceof SkerryError && revealingCodes.has(error.code);
+      if (isRevealing) this.#caller.require({ id: 0, name }, anyGrant);
+      throw error;
+    }
+    this.#keyspace = { id: scope.client.keyspaceId, name };
+    this.#caller.require(this.#keyspace, anyGrant);
+    return scope;
+  }
+
+  #waitForClient({ opened }: PooledKeyspace, waitMsMax: number): Promise<Scope> {
     return new Promise((resolve, reject) => {
       const message = 'this store has no routes for the keyspace yet; are the placement members reachable?';
-      const timer = this.#options.runtime.after(this.operationOptions().timeoutMs, () =>
+      const timer = this.#options.runtime.after(Math.min(this.operationOptions().timeoutMs, waitMsMax), () =>
         reject(new SkerryError('PLACEMENT_UNAVAILABLE', message, { retryable: true })),
       );
       this.signal.addEventListener('abort', () => reject(this.signal.reason as Error));
@@ -115,31 +128,15 @@ export class GatewayCall {
   }
 
   /** Requires a grant, now and whenever the call is authorized again. @throws SkerryError */
-  require(grant: Grant, isCovered: (coverage: KeyCoverage) => boolean): void {
-    this.#required.push({ grant, isCovered });
+  require(need: AccessNeed): void {
+    this.#needs.push(need);
     this.authorize();
   }
 
-  requireKeys(grant: Grant, keys: readonly Buffer[]): void {
-    this.require(grant, (coverage) => coverage.isAll || keys.every((key) => coverage.has(key)));
-  }
-
-  /** Checks the required grants against the current rules. @throws SkerryError */
+  /** Checks the caller and the required grants against the current rules. @throws SkerryError */
   authorize(): void {
-    const permissions = this.#authenticate();
-    if (permissions === null) return;
-    const inKeyspace = permissions.forKeyspace(this.#keyspaceId);
-    const missing = this.#required.find(({ grant, isCovered }) => !isCovered(inKeyspace[grant]));
-    if (missing === undefined) return;
-    // The id would reveal whether the keyspace exists.
-    const { message } = permissionDenied(permissions.user, missing.grant, -1, `keyspace ${this.#keyspace}`);
-    throw new SkerryError('PERMISSION_DENIED', message, { details: { user: permissions.user, grant: missing.grant } });
-  }
-
-  #authenticate(): Permissions | null {
-    const { permissions, error } = this.#options.admit(this.#caller);
-    if (error !== undefined) throw toSkerryError(error);
-    return permissions;
+    if (this.#caller.authenticate() === null) return;
+    for (const need of this.#needs) this.#caller.require(this.#keyspace, need);
   }
 
   abort(reason: SkerryError): void {

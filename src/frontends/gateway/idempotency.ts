@@ -8,7 +8,7 @@ import { type MutationResult, WriteRequest, WriteResponse } from '../../net/gen/
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
-import { idempotencyKeyBytesMax, idempotencyMs } from './limits.js';
+import { idempotencyMs } from './limits.js';
 import { toRejection, type WritePlan } from './write_plan.js';
 
 /**
@@ -28,10 +28,6 @@ export async function writeOnce(
   request: WriteRequest,
   plan: WritePlan,
 ): Promise<WriteResponse> {
-  if (Buffer.byteLength(request.idempotencyKey) > idempotencyKeyBytesMax) {
-    const message = `idempotency_key can have at most ${idempotencyKeyBytesMax} bytes: use a UUID`;
-    throw invalidArgument('idempotency_key', 'KEY_TOO_LARGE', message);
-  }
   const key = Buffer.concat([Buffer.of(idempotencyTag), digest(JSON.stringify([call.user, request.idempotencyKey]))]);
   const content = WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false }).finish();
   const header = Buffer.concat([Buffer.of(idempotencyFormatVersion), digest(content)]);

@@ -6,8 +6,8 @@
  *                        (handlers)    (caller, deadline)  feeds, lock_stream  (keyspace_pool.ts)
  *
  * The calls of all users share one client for each keyspace, which has the store's identity. The gateway
- * therefore authorizes each call itself, by the rules of store/access/key_authorization.ts. Quotas and rate
- * limits belong to keyspaces, so the shard leaders apply them as for any other client.
+ * therefore authorizes each call itself, as all frontends do (../shared/index.ts). Quotas and rate limits
+ * belong to keyspaces, so the shard leaders apply them as for any other client.
  *
  * The gateway keeps no state that a caller would miss at another store. Idempotency records and locks are
  * entries of the keyspace, and page tokens and cursors are self-contained. See docs/grpc.md for the user

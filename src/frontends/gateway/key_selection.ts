@@ -33,7 +33,7 @@ export function selectRange(
 ): RequestedRange {
   const [prefix, start, end] = [asBuffer(range.prefix), asBuffer(range.start), asBuffer(range.end)];
   if (!reservedKeys && (isReserved(prefix) || isReserved(start))) throw reservedKeyError('range');
-  call.require('read', (read) => (prefix.length > 0 && read.has(prefix)) || read.hasRange(start, end));
+  call.require({ of: 'range', grant: 'read', prefix, start, end });
   const reachesReserved = !reservedKeys && prefix.length === 0 && (end.length === 0 || isReserved(end));
   // A hash keyspace supports no bounds.
   const bound = reachesReserved && isOrdered ? Buffer.of(lockTag) : end;

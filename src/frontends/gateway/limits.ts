@@ -4,8 +4,13 @@
 export const openKeyspacesMax: number = 1_024;
 /** The open watches, change feeds and locks of one store. */
 export const openStreamsMax: number = 100_000;
-/** A stream is authorized before each message, and at this interval while it is idle. */
-export const reauthorizeMs = 1_000;
+/** How long a stream waits for the routes of its keyspace, before it sends its caller to another store. */
+export const streamOpenMs = 5_000;
+/** The shortest interval of heartbeats, and the longest one that a timer supports. */
+export const heartbeatMsMin = 100;
+export const heartbeatMsMax: number = 2 ** 31 - 1;
+/** How long the last response of a stream that has ended waits for its reader. The stream is then reset. */
+export const unreadLingerMs = 10_000;
 /** A stopping store waits this long for unary calls, because their outcome would otherwise be unknown. */
 export const closeGraceMs = 1_000;
 
@@ -22,6 +27,15 @@ export const responseBytesMax = 3 * 1024 * 1024;
 export const entryOverheadBytes = 64;
 /** The length of each text in a status. gRPC clients by default reject trailers above 8 KiB. */
 export const statusTextBytesMax = 600;
+
+/** The value of a lock. It is parsed and encoded again on the event loop. */
+export const lockValueBytesMax = 64 * 1024;
+/**
+ * A confirmation waits for the renewal that it starts for this share of the TTL, up to a maximum. It then
+ * reports the time that is left, so that a holder does not leave a healthy store during an election.
+ */
+export const renewalWaitShare = 0.1;
+export const renewalWaitMsMax = 1_000;
 
 export const idempotencyKeyBytesMax = 256;
 /** How long the response to a write with an idempotency key is kept. */

@@ -1,11 +1,14 @@
 import type { Readable } from 'node:stream';
+import { within } from '../../base/runtime.js';
 import { invalidArgument, SkerryError } from '../../client/errors.js';
-import { revisionNumber } from '../../client/kv/entry.js';
+import { revisionNumber, type Scope } from '../../client/kv/entry.js';
 import { timeoutMsMax } from '../../client/limits.js';
 import { type Lock, resumeLock, takeLock } from '../../client/recipes/locks/lock.js';
 import type { AcquireLock, LockRequest, LockResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
+import { lockValueBytesMax, renewalWaitMsMax, renewalWaitShare, streamOpenMs } from './limits.js';
+import type { ResponseStream } from './response_stream.js';
 import { decodeLockName } from './write_plan.js';
 
 /**
@@ -14,15 +17,25 @@ import { decodeLockName } from './write_plan.js';
  * A store cannot tell a cancelled stream from a broken one, whose caller may still be working. After it has
  * promised in a confirmation that the lock stays valid, it therefore releases the lock only on request.
  * Otherwise it leaves the lock to expire, which also lets the caller resume it at another store.
+ *
+ * An open stream does not show that its caller is working either: a proxy or the caller's gRPC library may be
+ * answering the pings. The lock of a caller that confirms is therefore renewed only by its confirmations.
  */
-export async function* holdLock(call: GatewayCall, stream: Readable): AsyncGenerator<LockResponse, void> {
-  // A caller that has not been authenticated must not be able to make the store read a message.
-  call.authorize();
+export async function* holdLock(
+  call: GatewayCall,
+  responses: ResponseStream,
+  stream: Readable,
+): AsyncGenerator<LockResponse, void> {
   const first = await readRequest(call, stream);
   if (first?.$case !== 'acquire') throw invalidArgument('request', 'OUT_OF_ORDER', 'the first request must be acquire');
-  const lock = await acquire(call, first.value);
+  responses.startHeartbeats(first.value.heartbeatMs, { token: 0, validForMs: 0, heartbeat: true });
+  const scope = await call.open(first.value.keyspace, streamOpenMs);
+  const lock = await acquire(call, scope, first.value);
+  responses.stopHeartbeats();
+  const { lease } = lock;
   const token = revisionNumber(lock.token);
   let isPromised = first.value.resumeToken !== 0;
+  if (isPromised || first.value.willConfirm) lease.stopRenewing();
   const lose = (): void => call.abort(lostError((lock.signal.reason as Error).message));
   lock.signal.addEventListener('abort', lose);
   try {
@@ -35,21 +48,23 @@ export async function* holdLock(call: GatewayCall, stream: Readable): AsyncGener
       }
       isPromised = request.$case === 'confirm';
       if (!isPromised) return;
-      yield { token, validForMs: Math.floor(lock.lease.remainingMs), heartbeat: false };
+      lease.stopRenewing();
+      await within(scope.runtime, Math.min(lease.ttl * renewalWaitShare, renewalWaitMsMax), lease.renewIfDue());
+      call.signal.throwIfAborted();
+      yield { token, validForMs: Math.floor(lease.remainingMs), heartbeat: false };
     }
   } finally {
     lock.signal.removeEventListener('abort', lose);
-    if (isPromised) lock.lease.abandon();
+    if (isPromised) lease.abandon();
     else await lock.release();
   }
 }
 
-async function acquire(call: GatewayCall, request: AcquireLock): Promise<Lock> {
-  const scope = await call.open(request.keyspace);
+async function acquire(call: GatewayCall, scope: Scope, request: AcquireLock): Promise<Lock> {
   const name = decodeLockName(request.name);
   const keys = [scope.keys.locks.encode(name)];
-  call.requireKeys('write', keys);
-  call.requireKeys('read', keys);
+  call.require({ of: 'keys', grant: 'write', keys });
+  call.require({ of: 'keys', grant: 'read', keys });
   const ttl = request.ttlMs === 0 ? undefined : request.ttlMs;
   if (request.resumeToken !== 0) {
     const held = { name, token: revisionText(request.resumeToken) };
@@ -71,6 +86,10 @@ async function acquire(call: GatewayCall, request: AcquireLock): Promise<Lock> {
 }
 
 function parseValue(json: string): unknown {
+  if (Buffer.byteLength(json) > lockValueBytesMax) {
+    const message = `value_json can have at most ${lockValueBytesMax} bytes: store larger data in an entry`;
+    throw invalidArgument('value_json', 'VALUE_TOO_LARGE', message);
+  }
   try {
     return json === '' ? undefined : JSON.parse(json);
   } catch {

@@ -13,7 +13,7 @@ import { entryOverheadBytes, responseBytesMax } from './limits.js';
 export async function get(call: GatewayCall, request: wire.GetRequest): Promise<wire.GetResponse> {
   const { client } = await call.open(request.keyspace);
   const key = asBuffer(request.key);
-  call.requireKeys('read', [key]);
+  call.require({ of: 'keys', grant: 'read', keys: [key] });
   const row = await client.getEntry(key, { ...call.operationOptions(), ...toReadOptions(request) });
   return { entry: row === null ? undefined : toEntry(key, row) };
 }

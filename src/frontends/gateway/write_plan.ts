@@ -1,5 +1,6 @@
 import { validateKey, validateRevision } from '../../client/core/arguments.js';
 import type { ClientMutation } from '../../client/core/mutations.js';
+import { checkTransactionSize } from '../../client/core/transactions/write_buffer.js';
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { type Key, KeyCodec } from '../../client/kv/key_codec.js';
 import { toMapKey } from '../../model/encoded_key.js';
@@ -7,6 +8,7 @@ import type { Mutation, WriteRequest, WriteResponse } from '../../net/gen/skerry
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { Check } from '../../net/wire/kv_codec.js';
 import { isReserved, reservedKeyError } from './key_selection.js';
+import { idempotencyKeyBytesMax } from './limits.js';
 
 export type PlannedMutation = ClientMutation & { readonly key: Buffer };
 
@@ -19,6 +21,12 @@ export interface WritePlan {
 
 /** @throws SkerryError INVALID_ARGUMENT */
 export function planWrite(request: WriteRequest): WritePlan {
+  if (Buffer.byteLength(request.idempotencyKey) > idempotencyKeyBytesMax) {
+    const message = `idempotency_key can have at most ${idempotencyKeyBytesMax} bytes: use a UUID`;
+    throw invalidArgument('idempotency_key', 'KEY_TOO_LARGE', message);
+  }
+  // An oversized write is rejected before any work is done for each of its keys.
+  checkTransactionSize(request.mutations.length, 0);
   const checks = request.checks.map(({ key, revision }) => ({
     key: validateKey(key),
     revision: validateRevision(revision),

@@ -10,10 +10,12 @@ export async function write(call: GatewayCall, request: wire.WriteRequest): Prom
   const { client } = await call.open(request.keyspace);
   const plan = planWrite(request);
   const { checks, mutations } = plan;
-  call.requireKeys('write', mutations.map(toKey));
+  call.require({ of: 'keys', grant: 'write', keys: mutations.map(toKey) });
   // The response has the new value of a counter.
-  call.requireKeys('read', [...checks, ...mutations.filter(({ type }) => type === 'fold')].map(toKey));
-  if (request.idempotencyKey !== '') return writeOnce(call, client, request, plan);
+  const read = [...checks, ...mutations.filter(({ type }) => type === 'fold')];
+  call.require({ of: 'keys', grant: 'read', keys: read.map(toKey) });
+  // A write of checks alone is safe to repeat, and its caller may lack the grant to store anything.
+  if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, plan);
   // A report makes the store read each entry.
   const report = mutations.some(({ type }) => type !== 'set');
   const outcome = await client.write({ checks, mutations, report }, call.operationOptions());

@@ -20,6 +20,7 @@ import {
   unreadBytesMax,
   unreadRepliesMax,
 } from './limits.js';
+import { OutputAccount } from './output_account.js';
 import { peerCommand } from './peers.js';
 import { CommandFormError, Push, queued, RedisError, type Reply, Several, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
@@ -80,7 +81,7 @@ export class Connection extends RedisSession {
   readonly #parser = new RequestParser(() => {
     // An AUTH earlier in the same chunk may authenticate the client.
     this.handleHeld();
-    this.grants();
+    this.authenticate();
   });
   readonly #writer = new ReplyWriter();
   #pendingReplies: PendingReply[] = [];
@@ -99,10 +100,12 @@ export class Connection extends RedisSession {
   #isOver = false;
   #isClosed = false;
   #blocked: BlockedCommand | null = null;
+  readonly #account: OutputAccount;
 
   constructor(frontend: Frontend, id: number, socket: ClientSocket, identity: Identity) {
     super(frontend, id, identity);
     this.#socket = socket;
+    this.#account = new OutputAccount(this, socket, (reason) => this.#disconnect(`disconnected ${reason}`));
     this.address = formatAddress(socket.remoteAddress, socket.remotePort);
     this.localAddress = formatAddress(socket.localAddress, socket.localPort);
   }
@@ -150,6 +153,7 @@ export class Connection extends RedisSession {
     this.#pendingReplies = [];
     this.#blocked?.cancel();
     this.unsubscribe();
+    this.#account.update();
   }
 
   finish(): void {
@@ -358,7 +362,7 @@ export class Connection extends RedisSession {
 
   #runSession(name: string, command: SessionCommand, args: Request, pending: PendingReply): void {
     checkArity(name, command, args);
-    if (command.allowsUnauthenticated !== true) this.grants();
+    if (command.allowsUnauthenticated !== true) this.authenticate();
     const run = (): Reply | Promise<Reply> => {
       if (command.access !== undefined) this.requireKeyspaceGrant(command.access);
       return command.run(this, args);
@@ -393,6 +397,7 @@ export class Connection extends RedisSession {
     try {
       return await new Promise((settle) => {
         this.#blocked = begin(settle);
+        this.#account.update();
         if (this.#isEnded) this.#socket.destroy();
         else this.handleHeld();
       });
@@ -452,8 +457,7 @@ export class Connection extends RedisSession {
     // As in Redis, the confirmations of subscriptions count as messages.
     pending.reply = pending.isMuted === true && !(reply instanceof Push || reply instanceof Several) ? noReply : reply;
     const unreadBytes = this.#socket.writableLength + this.#pendingBytes;
-    const isUnauthenticated =
-      unreadBytes > unauthenticatedUnreadBytesMax && this.frontend.admit(this.credentials).error !== undefined;
+    const isUnauthenticated = unreadBytes > unauthenticatedUnreadBytesMax && !this.caller.isAuthenticated;
     if (unreadBytes > unreadRepliesMax || isUnauthenticated) {
       this.#disconnect('disconnected a client that does not read its replies');
       return;
@@ -488,6 +492,7 @@ export class Connection extends RedisSession {
       this.frontend.statistics.outputBytes += bytes.length;
       this.#socket.write(bytes);
     }
+    this.#account.update();
     const next = this.#pendingReplies[0];
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;

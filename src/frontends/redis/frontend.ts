@@ -1,9 +1,9 @@
-import type { AuthResult, Credentials } from '../../access/authenticator.js';
-import type { KeyspacePermissions, Permissions } from '../../access/permissions.js';
+import type { Permissions } from '../../access/permissions.js';
 import type { Identity } from '../../model/identity.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import { audiences, type Channels } from './channels.js';
 import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
 import type { Cursors } from './cursors.js';
@@ -49,8 +49,8 @@ export interface Frontend {
   readonly redirects: boolean;
   /** The time at which the port opened, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
-  /** Authenticates a caller and returns its current permissions. */
-  readonly admit: (caller: Credentials) => AuthResult;
+  readonly admit: Admit;
+  readonly streams: OpenStreams;
 }
 
 export interface TransactionPart {
@@ -95,19 +95,16 @@ export abstract class RedisSession implements RedisCaller {
     pattern: new Map<string, Buffer>(),
     shard: new Map<string, Buffer>(),
   };
-  credentials: Credentials;
-  readonly #identity: Identity;
-  /** The credentials and permissions against which the subscriptions were last authorized. */
-  #listensWith: { readonly credentials: Credentials; readonly grants: Permissions | null };
+  caller: FrontendCaller;
+  /** The permissions against which the subscriptions were last authorized. */
+  #listensWith: Permissions | null = null;
 
   constructor(frontend: Frontend, id: number, identity: Identity) {
     this.frontend = frontend;
     this.id = id;
     this.sinceMs = frontend.runtime.wallMs();
     this.activeAtMs = frontend.runtime.nowMs();
-    this.#identity = identity;
-    this.credentials = { identity, tokenHash: null };
-    this.#listensWith = { credentials: this.credentials, grants: null };
+    this.caller = new FrontendCaller(frontend.admit, { identity, tokenHash: null });
   }
 
   /** The host:port of the client's end of the connection, and of the store's end. */
@@ -138,7 +135,7 @@ export abstract class RedisSession implements RedisCaller {
 
   /** The name of the authenticated user, or `default` if there is none. */
   get user(): string {
-    return this.frontend.admit(this.credentials).permissions?.user ?? 'default';
+    return this.caller.user ?? 'default';
   }
 
   /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
@@ -155,7 +152,7 @@ export abstract class RedisSession implements RedisCaller {
     this.transaction = null;
     this.watched.clear();
     this.unsubscribe();
-    this.credentials = { identity: this.#identity, tokenHash: null };
+    this.caller = this.caller.withToken(null);
   }
 
   protected unsubscribe(): void {
@@ -166,14 +163,15 @@ export abstract class RedisSession implements RedisCaller {
     }
   }
 
-  /**
-   * Returns the client's permissions, or null if it is unrestricted.
-   * @throws RedisError NOAUTH
-   */
-  grants(): KeyspacePermissions | null {
-    const { error, permissions } = this.frontend.admit(this.credentials);
-    if (error !== undefined) throw new RedisError('NOAUTH Authentication required.');
-    return permissions === null ? null : permissions.forKeyspace(this.frontend.client.keyspaceId);
+  /** Returns whether the client is unrestricted. @throws RedisError NOAUTH */
+  authenticate(): boolean {
+    if (!this.caller.isAuthenticated) throw new RedisError('NOAUTH Authentication required.');
+    return this.caller.user === null;
+  }
+
+  /** @throws RedisError NOAUTH */
+  may(need: AccessNeed): boolean {
+    return this.authenticate() || this.caller.may(this.frontend.client.keyspaceId, need);
   }
 
   /** @throws RedisError NOPERM */
@@ -182,11 +180,10 @@ export abstract class RedisSession implements RedisCaller {
     { access, readsAllKeys }: Pick<RedisCommand, 'access' | 'readsAllKeys'>,
     keys: readonly Buffer[],
   ): void {
+    if (this.authenticate()) return;
     if (readsAllKeys === true) this.requireKeyspaceGrant('read');
-    const grants = this.grants();
-    if (grants === null) return;
-    const mayRead = access === 'write' || keys.every((key) => grants.read.has(key));
-    const mayWrite = access === 'read' || keys.every((key) => grants.write.has(key));
+    const mayRead = access === 'write' || this.may({ of: 'keys', grant: 'read', keys });
+    const mayWrite = access === 'read' || this.may({ of: 'keys', grant: 'write', keys });
     if (mayRead && mayWrite) return;
     const grant = mayRead ? 'write' : 'read';
     throw new RedisError(
@@ -196,31 +193,26 @@ export abstract class RedisSession implements RedisCaller {
 
   /** @throws RedisError NOPERM unless the client has this grant for the whole keyspace */
   requireKeyspaceGrant(grant: 'read' | 'write'): void {
-    const grants = this.grants();
-    if (grants !== null && !grants[grant].isAll) {
-      throw new RedisError(`NOPERM this command requires the ${grant} grant for the whole keyspace`);
-    }
+    if (this.may({ of: 'keyspace', grant })) return;
+    throw new RedisError(`NOPERM this command requires the ${grant} grant for the whole keyspace`);
   }
 
   /** @throws RedisError NOPERM unless the client has the admin grant for the keyspace */
   requireAdmin(name: string): void {
-    if (this.grants()?.admin === false)
-      throw new RedisError(`NOPERM '${name}' requires the admin grant for the keyspace`);
+    if (this.may({ of: 'keyspace', grant: 'admin' })) return;
+    throw new RedisError(`NOPERM '${name}' requires the admin grant for the keyspace`);
   }
 
   /** Returns whether the current permissions allow all of the client's subscriptions. */
-  protected maySubscribe(): boolean {
-    const { credentials, subscriptions } = this;
-    const listensWith = this.#listensWith;
-    const { error, permissions } = this.frontend.admit(credentials);
-    if (error !== undefined) return false;
+  maySubscribe(): boolean {
+    if (!this.caller.isAuthenticated) return false;
+    const permissions = this.caller.authenticate();
     // A change of permissions creates a new object, so the same object needs no second check.
-    if (permissions === null || (permissions === listensWith.grants && credentials === listensWith.credentials))
-      return true;
-    this.#listensWith = { credentials, grants: permissions };
-    const { read } = permissions.forKeyspace(this.frontend.client.keyspaceId);
-    const names = [...subscriptions.channel.values(), ...subscriptions.shard.values()];
-    return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);
+    if (permissions === null || permissions === this.#listensWith) return true;
+    this.#listensWith = permissions;
+    const { channel, shard, pattern } = this.subscriptions;
+    const mayListen = this.may({ of: 'keys', grant: 'read', keys: [...channel.values(), ...shard.values()] });
+    return mayListen && (pattern.size === 0 || this.may({ of: 'keyspace', grant: 'read' }));
   }
 
   /** Runs a task on the slots of these keys, without batching it with other commands. */

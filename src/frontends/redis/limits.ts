@@ -54,6 +54,8 @@ export const awaitedKeysMax = 1_000;
 export const unreadRepliesMax: number = 256 * 1024 * 1024;
 /** The size of a client's unsent output. Above it requests are held and a subscriber is disconnected. */
 export const unreadBytesMax = 32 * 1024 * 1024;
+/** Less unsent output than this is not counted in the store's account of streams, because it is the norm. */
+export const countedOutputBytesMin = 16 * 1024;
 /** The data that one command retains from its reads, for its reply or to write it elsewhere. */
 export const commandMemoryBytesMax: number = 256 * 1024 * 1024;
 /** The commands that are batched into one write. */

@@ -37,6 +37,10 @@ export class Nodes {
     this.#addresses.set(own.storeId, own.address);
   }
 
+  get clusterId(): number {
+    return this.#client.clusterId;
+  }
+
   start(): void {
     this.#renew();
     this.#renewal = this.#runtime.every(nodeRenewalMs, () => {

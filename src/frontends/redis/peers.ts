@@ -78,7 +78,7 @@ class Link {
  * reply within peerTimeoutMs misses the message and is skipped for the same time.
  */
 export class Peers {
-  readonly #nodes: Pick<Nodes, 'own' | 'all'>;
+  readonly #nodes: Pick<Nodes, 'own' | 'all' | 'clusterId'>;
   readonly #tls: TlsDialler | null;
   readonly #runtime: Runtime;
   readonly #logger: Logger;
@@ -87,7 +87,12 @@ export class Peers {
   readonly #lostAtMs = new Map<string, number>();
   #isClosed = false;
 
-  constructor(nodes: Pick<Nodes, 'own' | 'all'>, tls: TlsDialler | null, runtime: Runtime, logger: Logger) {
+  constructor(
+    nodes: Pick<Nodes, 'own' | 'all' | 'clusterId'>,
+    tls: TlsDialler | null,
+    runtime: Runtime,
+    logger: Logger,
+  ) {
     this.#nodes = nodes;
     this.#tls = tls;
     this.#runtime = runtime;
@@ -121,6 +126,9 @@ export class Peers {
       if (!this.#isClosed) this.#logger.info({ address, reason }, 'cannot forward Pub/Sub messages to another store');
     });
     this.#links.set(address, link);
+    // A store of another cluster closes the connection. One of release 0.3.0 rejects the request, and
+    // continues.
+    void link.sendRequest(encodeRequest([peerCommand, 'CLUSTER', 'id', String(this.#nodes.clusterId)]));
     return link;
   }
 }

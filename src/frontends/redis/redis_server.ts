@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
-import type { AuthResult, Credentials } from '../../access/authenticator.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, within } from '../../base/runtime.js';
 import { KeyspaceOpener, type KeyspaceOptions } from '../../client/core/open_keyspace.js';
@@ -9,6 +8,7 @@ import { withPort } from '../../net/transport/port/host_port.js';
 import { SocketServer } from '../../net/transport/port/socket_server.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../net/transport/port/tls_acceptor.js';
 import { TlsDialler } from '../../net/tls/tls_dialler.js';
+import type { Admit, OpenStreams } from '../shared/index.js';
 import { Channels } from './channels.js';
 import { commands } from './commands/index.js';
 import { keyspaceCommandsWithin } from './commands/keyspace.js';
@@ -45,7 +45,8 @@ export interface RedisServerOptions {
   readonly redirects: boolean;
   /** Returns the active cluster version as the store knows it. It decides which formats may be written. */
   readonly clusterVersion: () => number;
-  readonly admit: (caller: Credentials) => AuthResult;
+  readonly admit: Admit;
+  readonly streams: OpenStreams;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */
   readonly runtime: Runtime;
   /** Resolves when that time is known. Clients wait until then. */
@@ -211,6 +212,7 @@ export class RedisServer {
       redirects,
       sinceMs: runtime.wallMs(),
       admit,
+      streams: this.#options.streams,
       cursors: new Cursors(),
       settings,
       notifier,

@@ -39,6 +39,17 @@ export const concurrentStreamsMax = 10_000;
 export const requestNumbersMax = 32 * commandOpsMax;
 /** The same limit for a streamed message, such as a store's report of all its replicas. */
 export const streamedNumbersMax = 2 * frameItemsMax;
+/** The size of a gRPC request. It holds the largest atomic write of the gateway, with its framing. */
+export const grpcRequestBytesMax: number = 96 * 1024 * 1024;
+
+/** The bounds of a service whose requests exceed the usual ones, and have no lists within lists. */
+export interface RequestBounds {
+  /** The fields at the top level, including each element of a list. */
+  readonly fieldsMax: number;
+  readonly numbersMax: number;
+}
+/** An atomic write has up to 131,072 mutations of 12 varints, and as many checks of 6. */
+export const gatewayRequestBounds: RequestBounds = { fieldsMax: 2 * 131_072 + 16, numbersMax: 20 * 131_072 };
 /**
  * The memory budget for the requests of open gRPC calls, and separately for their responses. It holds dozens
  * of the largest messages. Streamed messages are not counted.
@@ -49,11 +60,31 @@ export const openRequestsBytesMax: number = 512 * 1024 * 1024;
 export const serverKeepaliveTimeMs = 1_000;
 /** After this many keepalive intervals without a byte, the server destroys the socket of a gRPC client. */
 export const serverSilentIntervalsMax = 4;
+/** A client may be silent for one more interval for each such amount that is on its way to it: 0.5 Mbit/s. */
+export const slowLinkBytesPerInterval: number = 64 * 1024;
+/** That extension covers a window of flowControlWindowBytes, after which a client must grant more. */
+export const transferIntervalsMax = 64;
 /**
  * The time in which a client that keeps sending must acknowledge a ping. It is long, because grpc-js also
  * counts the server's own stalls, and the time that the ping and its acknowledgement wait behind data.
  */
 export const serverKeepaliveTimeoutMs = 300_000;
+
+/** The streams that a client may reset in a burst, and per second afterwards. */
+export interface ResetLimits {
+  readonly streamResetBurst: number;
+  readonly streamResetRate: number;
+}
+/** The limits of nghttp2, which older versions of Node.js cannot change. */
+export const defaultResetLimits: ResetLimits = { streamResetBurst: 1_000, streamResetRate: 33 };
+/**
+ * A client may cancel all of its streams at once. The rate stays finite, because each reset costs CPU time.
+ */
+export const raisedResetLimits: ResetLimits = { streamResetBurst: 2 * concurrentStreamsMax, streamResetRate: 1_000 };
+/** The share of the burst that is kept for resets which the server does not see. */
+export const resetReserveShare = 0.25;
+/** The longest deadline that grpc-js can represent, about 24 days. */
+export const grpcTimeoutMsMax: number = 2 ** 31 - 1;
 
 /** The initial and maximum backoff between connection attempts. The delay doubles each time, with jitter. */
 export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
@@ -179,4 +210,5 @@ assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesM
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
 assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
 assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
+assert(grpcRequestBytesMax * 2 <= unfinishedBytesMax, 'the largest request fits beside a second one');
 assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');

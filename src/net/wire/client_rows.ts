@@ -13,10 +13,13 @@ export const idempotencyTag = 0xfd;
 export const idempotencyFormatVersion = 1;
 export const idempotencyDigestBytes = 16;
 
+/** The record of a write does not count towards the limits of that write, which are the caller's to use. */
+export function isIdempotencyKey(key: Buffer): boolean {
+  return key[0] === idempotencyTag && key.length === 1 + idempotencyDigestBytes;
+}
+
 export function isIdempotencyRow(key: Buffer, value: Buffer): boolean {
-  return (
-    key[0] === idempotencyTag && key.length === 1 + idempotencyDigestBytes && value[0] === idempotencyFormatVersion
-  );
+  return isIdempotencyKey(key) && value[0] === idempotencyFormatVersion;
 }
 
 /** The header of a queue message. The client's message_codec.ts describes its format. */

@@ -32,9 +32,9 @@ t.test('limits a user to its grants', async (t) => {
   await own.set(['own', 1], 'a');
   t.equal((await own.get(['own', 1])).value, 'a');
   t.equal((await read.get(['own', 1])).value, 'a');
-  await t.rejects(read.set(['own', 1], 'b'), /403.*write grant/);
-  await t.rejects(own.set(['other'], 'b'), /403.*write grant/);
-  await t.rejects(own.get(['other']), /403.*read grant/);
+  await t.rejects(read.set(['own', 1], 'b'), /403.*grant write/);
+  await t.rejects(own.set(['other'], 'b'), /403.*grant write/);
+  await t.rejects(own.get(['other']), /403.*grant read/);
   await t.rejects(
     own
       .atomic()
@@ -43,7 +43,7 @@ t.test('limits a user to its grants', async (t) => {
       .commit(),
     /403/,
   );
-  await t.rejects(own.list({ prefix: [] }).next(), /403.*read grant/);
+  await t.rejects(own.list({ prefix: [] }).next(), /403.*grant read/);
   t.equal((await own.list({ prefix: ['own'] }).next()).value?.value, 'a');
 });
 

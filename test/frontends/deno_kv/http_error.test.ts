@@ -16,6 +16,6 @@ t.test('returns a 5xx only for transient errors that applied nothing', async (t)
   t.equal(statusOf('INTERNAL'), 409);
   t.equal(toHttpError(new Error('a bug')).status, 409);
   t.equal(statusOf('INVALID_ARGUMENT'), 400);
-  t.equal(statusOf('PERMISSION_DENIED'), 400);
+  t.equal(statusOf('PERMISSION_DENIED'), 403);
   t.equal(toHttpError(new DenoKvError('too long')).status, 400);
 });

@@ -4,6 +4,7 @@ import type { Test } from 'tap';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { DenoKvServer, type DenoKvServerOptions } from '../../../src/frontends/deno_kv/index.js';
 import { startCluster, type TestCluster } from '../../../src/testing/index.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
@@ -25,6 +26,7 @@ export async function denoKvFor(t: Test, options: Partial<DenoKvServerOptions> =
     tls: null,
     cluster: { ...connection, keyspace: 'deno' },
     admit: () => unrestricted,
+    streams: new OpenStreams(connection.runtime ?? nodeRuntime(), () => true),
     runtime: connection.runtime ?? nodeRuntime(),
     logger: silentLogger,
     ...options,

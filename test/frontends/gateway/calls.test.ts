@@ -57,7 +57,11 @@ t.test('a mistake gets a status that names the field and the remedy', async (t) 
   await assertRejects(t, first.write({ mutations: [{ key: bytes('k') }] }), invalid('UNKNOWN_VALUE'));
   await assertRejects(t, first.write({ mutations: [putOf('k', 'v'), deleteOf('k')] }), invalid('DUPLICATE_KEY'));
   await assertRejects(t, first.write({ holding: [{ name: bytes('job') }] }), invalid('OUT_OF_RANGE', 'holding'));
-  await assertRejects(t, first.range({ pageToken: 'not a token' }), invalid('MALFORMED', 'page_token'));
+  for (const pageToken of ['not a token', 'hello']) {
+    await assertRejects(t, first.range({ pageToken }), invalid('MALFORMED', 'page_token'));
+  }
+  await assertRejects(t, first.put('k', 'v', { ttlMs: 2 ** 62 }), invalid('MALFORMED', 'request'));
+  await assertRejects(t, first.lock('job', { resumeToken: 2 ** 62 }).next(), invalid('MALFORMED', 'request'));
   const prefixSearch = first.range({ keyspace: 'hashed', range: { prefix: bytes('a') } });
   await assertRejects(t, prefixSearch, { ...invalid('NEEDS_FULL_SCAN'), message: /set full_scan to scan/ });
   for (const keyspace of ['defualt', 'ü'.repeat(20_000)]) {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { codecs } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
+import { lockValueBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { type Change, ChangeType } from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
@@ -127,12 +128,43 @@ t.test('a confirmed lock outlives its stream for as long as was promised, and ca
   await assertRejects(t, second.lock('job', { ttlMs, resumeToken: token - 1 }).next(), lost);
   const resumed = second.lock('job', { ttlMs, resumeToken: token });
   t.equal(await resumed.token(), token);
-  await cluster.advance(2 * ttlMs);
+  for (let round = 0; round < 5; round++) {
+    await cluster.advance(0.4 * ttlMs);
+    await resumed.send('confirm');
+  }
   t.equal(await kv.lock('job', { wait: false }), null);
   resumed.cancel();
   await second.get('the cancellation has arrived');
   await cluster.advance(ttlMs + 1);
   t.equal((await kv.locks.get('job')).value, null, 'no gateway renews an abandoned lock');
+});
+
+t.test('a caller that stops confirming loses its lock within the TTL, although its stream is open', async (t) => {
+  const ttlMs = 20_000;
+  const [confirmed, announced] = [first.lock('a', { ttlMs }), first.lock('b', { ttlMs, willConfirm: true })];
+  await Promise.all([confirmed.token(), announced.token()]);
+  await confirmed.send('confirm');
+  await cluster.advance(ttlMs + 1);
+  for (const stream of [confirmed, announced]) await assertRejects(t, stream.next(), lost);
+  for (const name of ['a', 'b']) t.equal((await kv.locks.get(name)).value, null);
+});
+
+t.test('heartbeats begin a stream, fill its silence, and end when a lock is acquired', async (t) => {
+  const own = await kv.lock('job');
+  const heartbeatMs = 5_000;
+  const { revision: sinceRevision } = await first.put('a', '1');
+  const watch = first.watch({ keys: [bytes('a')], sinceRevision, heartbeatMs });
+  const waiter = first.lock('job', { heartbeatMs, ttlMs: 600_000 });
+  for (let round = 0; round < 2; round++) {
+    t.strictSame(await watch.next(), { changes: [], heartbeat: true });
+    t.strictSame(await waiter.next(), { token: 0, validForMs: 0, heartbeat: true });
+    await cluster.advance(heartbeatMs);
+  }
+  watch.cancel();
+  await own.release();
+  while ((await waiter.next())?.heartbeat === true);
+  await cluster.advance(3 * heartbeatMs);
+  t.equal(await waiter.send('release'), null);
 });
 
 t.test('a lock that is revoked ends its stream', async (t) => {
@@ -152,6 +184,8 @@ t.test('requests out of order are rejected, and leave no lock behind', async (t)
   await assertRejects(t, first.lock('').next(), invalid);
   await assertRejects(t, first.lock(Buffer.of(0xff)).next(), invalid);
   await assertRejects(t, first.lock('job', { valueJson: 'worker' }).next(), invalid);
+  const valueJson = JSON.stringify('x'.repeat(lockValueBytesMax));
+  await assertRejects(t, first.lock('job', { valueJson }).next(), { ...invalid, info: { reason: 'VALUE_TOO_LARGE' } });
   await assertRejects(t, first.lock('job', { ttlMs: 15 }).next(), { ...invalid, info: { field: 'ttl_ms' } });
   const twice = first.lock('job');
   await twice.token();

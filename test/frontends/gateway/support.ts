@@ -15,6 +15,7 @@ import { unrestricted } from '../../../src/access/authenticator.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Gateway, type GatewayOptions } from '../../../src/frontends/gateway/index.js';
+import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { ErrorInfo, Status } from '../../../src/net/gen/google/rpc/status_details.js';
 import * as wire from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
@@ -96,6 +97,7 @@ export class LockStream extends Responses<wire.LockResponse> {
 interface CallerOptions {
   readonly keyspace?: string;
   readonly token?: string;
+  readonly clusterId?: number;
   readonly credentials?: ChannelCredentials;
   readonly channel?: ChannelOptions;
 }
@@ -111,6 +113,7 @@ export class Caller {
     this.#client = new Client(address, options.credentials ?? credentials.createInsecure(), channel);
     this.#keyspace = options.keyspace ?? '';
     if (options.token !== undefined) this.#metadata.set('authorization', `Bearer ${options.token}`);
+    if (options.clusterId !== undefined) this.#metadata.set('skerry-cluster-id', String(options.clusterId));
     t.teardown(() => this.#client.close());
   }
 
@@ -223,8 +226,8 @@ export async function gatewayFor(
   streamsMax?: number,
 ): Promise<RunningGateway> {
   const runtime = connection.runtime ?? nodeRuntime();
-  const all = { cluster: () => connection, admit: () => unrestricted, runtime, logger: silentLogger, ...options };
-  const gateway = new Gateway(all, streamsMax);
+  const shared = { admit: () => unrestricted, streams: new OpenStreams(runtime, () => true), logger: silentLogger };
+  const gateway = new Gateway({ cluster: () => connection, clusterId: 7, runtime, ...shared, ...options }, streamsMax);
   const server = await startGrpcServer({ address: '127.0.0.1:0', services: [gateway.service], closeGraceMs: 10 });
   t.teardown(async () => {
     await gateway.close();

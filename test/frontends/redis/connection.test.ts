@@ -2,6 +2,7 @@ import t from 'tap';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { unauthenticated } from '../../../src/model/wire_errors.js';
 import { audiences } from '../../../src/frontends/redis/channels.js';
 import { noKeys } from '../../../src/frontends/redis/commands/command.js';
@@ -43,6 +44,7 @@ function heldConnection(
     logger: silentLogger,
     commands,
     admit,
+    streams: new OpenStreams(nodeRuntime(), () => true),
     redirects: false,
     statistics: new Statistics(),
     settings: { slowMsMin: Infinity },

@@ -47,7 +47,7 @@ t.test('a reply that is not JSON, from another server at the address of a store,
   await once(other.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => void other.close());
   const address = `127.0.0.1:${(other.address() as AddressInfo).port}`;
-  const nodes = { own: { storeId: 1, address: '' }, all: () => [{ storeId: 2, address }] };
+  const nodes = { clusterId: 1, own: { storeId: 1, address: '' }, all: () => [{ storeId: 2, address }] };
   const peers = new Peers(nodes, null, runtime, silentLogger);
   t.teardown(() => peers.close());
   t.strictSame(await peers.sendRequest(['NAMES', 'plain']), []);

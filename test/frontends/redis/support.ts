@@ -5,6 +5,7 @@ import { unrestricted } from '../../../src/access/authenticator.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { evenSplitKeys } from '../../../src/frontends/redis/data/rows.js';
 import { RedisServer, type RedisServerOptions } from '../../../src/frontends/redis/index.js';
@@ -37,6 +38,7 @@ export function serveRedis(
     tls: null,
     cluster: { ...connection, keyspace: 'redis', ownStore },
     admit: () => unrestricted,
+    streams: new OpenStreams(connection.runtime ?? nodeRuntime(), () => true),
     storeId,
     advertiseAddress: '127.0.0.1:0',
     redirects: false,

@@ -70,10 +70,10 @@ t.test('a request with too many elements is rejected before it is fully decoded'
   let received = 0;
   const server = await serve(t, () => received++);
   const empty = (number: number): Buffer => Buffer.alloc(requestNumbersMax + 2, Buffer.from([number * 8 + 2, 0]));
-  t.equal(await send(t, server, batchWrite, empty(2)), status.INTERNAL, 'mutations');
-  t.equal(await send(t, server, setPolicy, field(3, empty(2))), status.INTERNAL, 'rules within a policy');
+  t.equal(await send(t, server, batchWrite, empty(2)), status.INVALID_ARGUMENT, 'mutations');
+  t.equal(await send(t, server, setPolicy, field(3, empty(2))), status.INVALID_ARGUMENT, 'rules within a policy');
   const bytes = field(2, Buffer.alloc(requestNumbersMax + 1, 1));
-  t.equal(await send(t, server, '/skerry.v1.Recover/Plan', bytes), status.INTERNAL, 'packed numbers');
+  t.equal(await send(t, server, '/skerry.v1.Recover/Plan', bytes), status.INVALID_ARGUMENT, 'packed numbers');
   t.equal(await send(t, server, setPolicy, bytes), status.ABORTED, 'a long text has no elements');
   t.equal(received, 1);
 });

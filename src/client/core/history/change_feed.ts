@@ -5,6 +5,7 @@ import { readRevision } from '../../../net/wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import { scanPageRowsDefault } from '../../limits.js';
+import type { BufferMeter } from '../raw_types.js';
 import { ChangeReader, type LoggedChange, type SpanPosition } from './change_reader.js';
 import { CursorCodec, type FeedPosition } from './feed_cursor.js';
 import {
@@ -30,6 +31,8 @@ export interface FeedRequest {
   /** How long a shard may fail to respond, or Infinity. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
+  /** It is told of the changes that the feed has read ahead, but not of the batches that it has yielded. */
+  readonly meter?: BufferMeter | undefined;
 }
 
 export interface FeedBatch {
@@ -96,7 +99,7 @@ export class ChangeFeed {
   }
 
   #openReader({ spans }: FeedPosition, upTo: number): ChangeReader {
-    const { selection, isOrdered, timeoutMs, signal } = this.#request;
+    const { selection, isOrdered, timeoutMs, signal, meter } = this.#request;
     return new ChangeReader(this.#core, {
       positions: spans,
       prefix: selection.prefix,
@@ -104,6 +107,7 @@ export class ChangeFeed {
       upTo,
       timeoutMs,
       signal,
+      meter,
     });
   }
 

@@ -4,6 +4,7 @@ import type { ChangeRecord, HistoryResult } from '../../../net/gen/skerry/v1/his
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
 import { abortedError } from '../../errors.js';
+import type { BufferMeter } from '../raw_types.js';
 import { callShard, divideByShards, isTransient, noKey, spanFrom } from './history_calls.js';
 import * as limits from './limits.js';
 
@@ -38,6 +39,7 @@ export interface ChangeReaderOptions {
   /** How long a shard may fail to respond, or Infinity. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly meter?: BufferMeter | undefined;
 }
 
 /** The keys of one shard, as far as the reader knows. */
@@ -141,12 +143,17 @@ export class ChangeReader {
       const count = part.buffer.findLastIndex(({ revision }) => revision <= upTo) + 1;
       if (count === 0) continue;
       const changes = part.buffer.splice(0, count);
-      part.bufferBytes -= totalBytes(changes);
+      this.#countBuffered(part, -totalBytes(changes));
       taken.push(changes);
     }
     const changes = taken.flat();
     // The sort is stable, so the changes of one write keep their order.
     return taken.length > 1 ? changes.sort((a, b) => a.revision - b.revision) : changes;
+  }
+
+  #countBuffered(part: Part, bytes: number): void {
+    part.bufferBytes += bytes;
+    this.#options.meter?.(bytes);
   }
 
   /** Starts the polls and closes that are due. */
@@ -229,7 +236,7 @@ export class ChangeReader {
     }
     const changes = result.changes.map(toLoggedChange);
     part.buffer = part.buffer.concat(changes);
-    part.bufferBytes += totalBytes(changes);
+    this.#countBuffered(part, totalBytes(changes));
     if (changes.length > 0) part.changedAtMs = this.#core.runtime.nowMs();
     part.shardId = result.shardId;
     part.received = result.resolved;

@@ -1,5 +1,6 @@
 import { interactiveTransactionVersion } from '../../../model/cluster_version.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
+import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import type { Check, Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import { forEachBounded } from '../bounded.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
@@ -85,12 +86,13 @@ async function areUnchanged(context: BatchContext, ranges: readonly RangeRead[])
 }
 
 function checkLimits({ mutations, checks }: CommitRequest): void {
+  const counted = mutations.filter(({ key }) => !isIdempotencyKey(key));
   checkTransactionSize(
-    mutations.length,
-    mutations.reduce((sum, mutation) => sum + mutationBytes(mutation), 0),
+    counted.length,
+    counted.reduce((sum, mutation) => sum + mutationBytes(mutation), 0),
   );
   checkItemsPerKey(mutations, checks);
-  if (checks.length <= transactionKeysMax) return;
+  if (checks.filter(({ key }) => !isIdempotencyKey(key)).length <= transactionKeysMax) return;
   const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
   throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);
 }

@@ -1,5 +1,6 @@
 import { type FootprintRange, rangeContains } from '../../../model/footprint.js';
 import { commandOpsMax, scanBytesMax } from '../../../base/limits.js';
+import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import type { AbsenceStamps, Check } from '../../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
@@ -68,7 +69,8 @@ export class ReadSet {
   async prefetch(keys: readonly Buffer[]): Promise<void> {
     const missing = keys.filter((key) => !this.#fetched.has(this.toMapKey(key)));
     if (missing.length === 0) return;
-    if (this.#fetched.size + missing.length > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
+    const count = this.#fetched.size + missing.length - (missing.some(isIdempotencyKey) ? 1 : 0);
+    if (count > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
     const { rows, stamps } = await this.#fetchAndCount(missing);
     for (const [at, key] of missing.entries()) {
       const name = this.toMapKey(key);

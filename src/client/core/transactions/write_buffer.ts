@@ -1,4 +1,5 @@
 import { firstIndex } from '../../../base/first_index.js';
+import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import { counterBytes, counterTag, type FoldMutation, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
@@ -37,7 +38,8 @@ export class WriteBuffer {
   add(name: string, mutation: BufferedMutation): void {
     const before = this.keys.get(name);
     const after = { name, key: mutation.key, mutations: append(before?.mutations ?? [], mutation) };
-    checkTransactionSize(this.keys.size + (before ? 0 : 1), this.#bytes - bufferedBytes(before) + bufferedBytes(after));
+    const bytes = this.#bytes - bufferedBytes(before) + bufferedBytes(after);
+    if (!isIdempotencyKey(mutation.key)) checkTransactionSize(this.keys.size + (before ? 0 : 1), bytes);
     this.#undo?.push({ name, before });
     this.#replace(name, after);
   }

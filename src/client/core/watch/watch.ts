@@ -4,7 +4,8 @@ import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange }
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
 import { abortedError, invalidArgument, SkerryError } from '../../errors.js';
-import { watchKeysMax, watchReadsMax } from '../../limits.js';
+import { meteredWatchScansMax, watchKeysMax, watchReadsMax } from '../../limits.js';
+import type { BufferMeter } from '../raw_types.js';
 import { encodedRange } from '../router/range_scan.js';
 import type { WatchFeed } from './watch_feed.js';
 import { type KeyChange, type PartHost, WatchPart } from './watch_part.js';
@@ -37,6 +38,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   readonly core: ClientCore;
   readonly prefix: Buffer;
   readonly waitTimeoutMs: number;
+  readonly meter: BufferMeter | undefined;
   /** Stops listening to the caller's signal. */
   detach: (() => void) | null = null;
   #listen: (() => void) | null = null;
@@ -45,6 +47,10 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   #hasStarted = false;
   readonly #parts = new Set<WatchPart>();
   #changes: KeyChange[] = [];
+  /** The metered bytes of those changes, and of the ones that the consumer took last. */
+  #bufferedBytes = 0;
+  #takenBytes = 0;
+  readonly #readsMax: number;
   /** Called when the consumer takes the changes. */
   #blockedProducers: (() => void)[] = [];
   #feeds: WatchFeed[] = [];
@@ -60,8 +66,10 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   #reading = 0;
   readonly #readers: (() => void)[] = [];
 
-  constructor(core: ClientCore, subject: WatchSubject, waitTimeoutMs: number) {
+  constructor(core: ClientCore, subject: WatchSubject, waitTimeoutMs: number, meter?: BufferMeter) {
     this.core = core;
+    this.meter = meter;
+    this.#readsMax = meter !== undefined && 'span' in subject ? meteredWatchScansMax : watchReadsMax;
     this.#subject = subject;
     this.prefix = 'span' in subject ? subject.prefix : noPrefix;
     this.waitTimeoutMs = waitTimeoutMs;
@@ -89,6 +97,8 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
 
   next(): Promise<Next> {
     if (!this.#hasStarted) this.#begin();
+    this.meter?.(-this.#takenBytes);
+    this.#takenBytes = 0;
     return new Promise((resolve, reject) => {
       this.#calls.push({ resolve, reject });
       this.#serve();
@@ -116,7 +126,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   async withScanPermit<Result>(read: () => Promise<Result>): Promise<Result> {
-    if (this.#reading >= watchReadsMax) await new Promise<void>((resolve) => this.#readers.push(resolve));
+    if (this.#reading >= this.#readsMax) await new Promise<void>((resolve) => this.#readers.push(resolve));
     else this.#reading++;
     try {
       return await read();
@@ -199,6 +209,11 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
 
   #add(changes: readonly KeyChange[]): void {
     for (const change of changes) this.#changes.push(change);
+    if (this.meter !== undefined) {
+      const bytes = changes.reduce((sum, one) => sum + one.key.length + (one.type === 'set' ? one.value.length : 0), 0);
+      this.#bufferedBytes += bytes;
+      this.meter(bytes);
+    }
     if (this.#calls.length === 0 || this.#isDeliveryScheduled) return;
     this.#isDeliveryScheduled = true;
     // Deferred, so that the changes from one frame are delivered together.
@@ -228,6 +243,8 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
       this.#end = 'given';
     }
     this.#changes = [];
+    this.#takenBytes += this.#bufferedBytes;
+    this.#bufferedBytes = 0;
     this.#resumeProducers();
     return { done: false, value };
   }

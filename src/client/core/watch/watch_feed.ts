@@ -1,5 +1,6 @@
 import { decodeWatchResult, type KeyRow, type WatchResult } from '../../../net/wire/kv_codec.js';
 import { watchWindow } from '../../limits.js';
+import type { BufferMeter } from '../raw_types.js';
 
 /** The control channel to the store that serves an open watch. */
 export interface WatchConnection {
@@ -16,13 +17,15 @@ export class WatchFeed {
   readonly #connection: WatchConnection;
   /** Results that have not been consumed yet. */
   readonly #results: WatchResult[] = [];
+  readonly #meter: BufferMeter | undefined;
   #consumed = 0;
   /** True once the store will send no more results. */
   isClosed = false;
   #follower: { readonly deliver: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
     null;
 
-  constructor(connection: WatchConnection) {
+  constructor(connection: WatchConnection, meter?: BufferMeter) {
+    this.#meter = meter;
     this.#connection = connection;
     connection.allow(watchWindow);
   }
@@ -31,6 +34,7 @@ export class WatchFeed {
   onEvents(body: Buffer): void {
     const { changes, sinceRevision } = decodeWatchResult(body);
     this.#results.push({ changes: changes.map(copyRow), sinceRevision });
+    this.#meter?.(sumRowBytes(changes));
     this.#deliver();
   }
 
@@ -44,11 +48,15 @@ export class WatchFeed {
   close(): void {
     if (!this.isClosed) this.#connection.close();
     this.end();
+    // The next feed begins with a scan, which replaces the results that are left.
+    while (this.shift() !== null);
   }
 
   /** Returns the next buffered result, or null. */
   shift(): WatchResult | null {
-    return this.#results.shift() ?? null;
+    const result = this.#results.shift() ?? null;
+    if (result !== null) this.#meter?.(-sumRowBytes(result.changes));
+    return result;
   }
 
   /** Records that the consumer has taken a result. Credit is returned to the store in batches. */
@@ -81,6 +89,10 @@ export class WatchFeed {
       end(result?.sinceRevision ?? null);
     }
   }
+}
+
+function sumRowBytes(rows: readonly KeyRow[]): number {
+  return rows.reduce((sum, { key, row }) => sum + key.length + row.length, 0);
 }
 
 /** Copies a row, because a view would keep its whole frame in memory. */

@@ -1,5 +1,6 @@
 import type { KeySpan } from '../../../model/encoded_key.js';
 import { decodeWatchResult, encodeScanOp, OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
+import type { BufferMeter } from '../raw_types.js';
 import type { OperationInit } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
 import type { CachedShard } from '../router/shard_cache.js';
@@ -17,20 +18,27 @@ export interface OpenedWatch {
 /** Opens a watch. The router finishes it on the first response, and later results go directly to the feed. */
 export class WatchOperation extends RepeatableOperation {
   readonly #resolve: (opened: OpenedWatch) => void;
+  readonly #meter: BufferMeter | undefined;
   #sinceRevision: number | null = null;
 
-  constructor(init: OperationInit, range: KeySpan, prefix: Buffer, resolve: (opened: OpenedWatch) => void) {
+  constructor(
+    init: OperationInit,
+    range: KeySpan,
+    { prefix, meter }: { readonly prefix: Buffer; readonly meter: BufferMeter | undefined },
+    resolve: (opened: OpenedWatch) => void,
+  ) {
     const scan = { ...range, prefix, limit: 0, reverse: false, keysOnly: false };
     super(init, OpKind.watch, encodeScanOp(scan), ResultKind.watch, (body) => {
       this.#sinceRevision = decodeWatchResult(body).sinceRevision;
     });
     this.#resolve = resolve;
+    this.#meter = meter;
   }
 
   /** Called by the connection after the first response. Returns null if the watch is no longer wanted. */
   open(connection: WatchConnection): WatchFeed | null {
     if (this.#sinceRevision === null || this.shard === null) return null;
-    const feed = new WatchFeed(connection);
+    const feed = new WatchFeed(connection, this.#meter);
     this.#resolve({ feed, sinceRevision: this.#sinceRevision, shard: this.shard });
     return feed;
   }

@@ -12,6 +12,7 @@ import {
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import { retryDelays, watchPageRows } from '../../limits.js';
+import type { BufferMeter } from '../raw_types.js';
 import { batchGet, toBatchItem } from '../router/batch.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import type { OperationInit } from '../router/operation.js';
@@ -35,6 +36,7 @@ export interface PartHost {
   readonly signal: AbortSignal;
   /** How many milliseconds a part may be unreachable. */
   readonly waitTimeoutMs: number;
+  readonly meter: BufferMeter | undefined;
   /** Resolves once the consumer has taken the changes. */
   put(changes: readonly KeyChange[]): Promise<void>;
   /** Like put(), but notifies the feed when the consumer has taken the changes. */
@@ -125,9 +127,9 @@ export class WatchPart {
   }
 
   #open(): Promise<OpenedWatch> {
-    const { core, signal, prefix } = this.#host;
+    const { core, signal } = this.#host;
     return new Promise<OpenedWatch>((resolve, reject) => {
-      core.submit(new WatchOperation(this.#init(reject), this.#span, prefix, resolve), signal);
+      core.submit(new WatchOperation(this.#init(reject), this.#span, this.#host, resolve), signal);
     });
   }
 

@@ -3,6 +3,7 @@ import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { validateWholeNumber } from '../../core/arguments.js';
 import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import {
+  leaseDueShare,
   leaseEarlyRenewalEntriesMin,
   leaseEntriesMax,
   leaseHeldShare,
@@ -174,6 +175,18 @@ export class Lease implements AsyncDisposable {
   get remainingMs(): number {
     this.#updateOldest();
     return this.#checkDeadline() ? 0 : Math.max(0, this.#leftMs());
+  }
+
+  /** @internal From now on, only renewIfDue() keeps the lease alive. */
+  stopRenewing(): void {
+    this.#renewals.cancel();
+  }
+
+  /** @internal Resolves when the renewals that it has started have succeeded or failed. */
+  async renewIfDue(): Promise<void> {
+    if (this.#checkDeadline()) return;
+    const due = [...this.#entries.values()].filter(({ sent }) => this.#since(sent) >= this.ttl * leaseDueShare);
+    await Promise.all(due.map((entry) => this.#renew(entry)));
   }
 
   /** @internal Ends the lease, and leaves its entries to expire. */

@@ -1,3 +1,4 @@
+import type { BufferMeter } from '../../../client/core/raw_types.js';
 import type { KeyEntry } from '../../../client/index.js';
 import { singleKeyRange, readSnapshot, type Source } from './snapshot_read.js';
 
@@ -9,10 +10,11 @@ export async function* watchKeys(
   source: Source,
   keys: readonly Buffer[],
   signal: AbortSignal,
+  meter?: BufferMeter,
 ): AsyncGenerator<readonly (KeyEntry | null)[], void, undefined> {
   const ranges = keys.map(singleKeyRange);
   let lastSent: readonly number[] | null = null;
-  for await (const changes of source.client.watch(keys, { signal })) {
+  for await (const changes of source.client.watch(keys, { signal }, meter)) {
     // An empty batch only marks the end of the initial state.
     if (lastSent !== null && changes.length === 0) continue;
     const found = await readSnapshot(source, ranges, { signal });

@@ -35,11 +35,15 @@ function handlePeerRequest(
   session: RedisSession,
   [first = none, second = none, ...args]: Request,
 ): Reply | Promise<Reply> {
-  if (session.grants() !== null) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
+  if (!session.authenticate()) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
   session.isPeer = true;
   const { frontend } = session;
   const [verb, object] = [first.toString('latin1'), second.toString('latin1')];
   switch (`${verb} ${object}`) {
+    case 'CLUSTER id':
+      // The sender has this store's address from an entry of a store that is gone. Its requests must not run.
+      if (args[0]?.toString() !== String(frontend.client.clusterId)) session.finish();
+      return toStatus(null);
     case 'CLIENTS list':
       return toStatus(describeOwnClients(frontend, args));
     case 'CLIENTS unblock':

@@ -125,9 +125,9 @@ async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): P
     case 'CHANNELS':
     case 'SHARDCHANNELS': {
       const names = await listChannelNames(session, word === 'CHANNELS' ? 'channel' : 'shard');
-      const read = session.grants()?.read;
+      const mayRead = (name: Buffer): boolean => session.may({ of: 'keys', grant: 'read', keys: [name] });
       const wanted = pattern === undefined ? null : new Pattern(pattern);
-      return names.filter((name) => read?.has(name) !== false && wanted?.matches(name) !== false);
+      return names.filter((name) => mayRead(name) && wanted?.matches(name) !== false);
     }
     case 'NUMSUB':
     case 'SHARDNUMSUB':

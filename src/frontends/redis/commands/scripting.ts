@@ -16,7 +16,8 @@ async function script(session: RedisSession, [verb, ...args]: Request): Promise<
   const { scripts } = session.frontend;
   const word = toKeyword(verb);
   const [first] = args;
-  if (word === 'LOAD' && first !== undefined) return scripts.load(first, session.grants()?.write.isAll ?? true);
+  if (word === 'LOAD' && first !== undefined)
+    return scripts.load(first, session.may({ of: 'keyspace', grant: 'write' }));
   if (word === 'EXISTS' && first !== undefined) return scripts.exist(args.map((arg) => arg.toString('latin1')));
   if (word === 'FLUSH') {
     if (args.length > 0 && !/^(a?sync)$/i.test(args.join(' '))) {

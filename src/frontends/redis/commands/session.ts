@@ -18,12 +18,9 @@ import { serverCommands } from './server.js';
 import { transactionCommands } from './transactions.js';
 
 function authenticate(session: RedisSession, token: string): void {
-  const before = session.credentials;
-  session.credentials = { ...before, tokenHash: hashToken(token) };
-  const { error } = session.frontend.admit(session.credentials);
-  if (error === undefined) return;
-  session.credentials = before;
-  throw new RedisError('WRONGPASS invalid username-password pair or user is disabled.');
+  const caller = session.caller.withToken(hashToken(token));
+  if (!caller.isAuthenticated) throw new RedisError('WRONGPASS invalid username-password pair or user is disabled.');
+  session.caller = caller;
 }
 
 function auth(session: RedisSession, args: Request): Reply {
@@ -42,7 +39,7 @@ function hello(session: RedisSession, args: Request): Reply {
     else if (word === 'SETNAME' && at + 1 < options.length) session.name = parseClientName(argument(args, ++at + 1));
     else throw new RedisError(`ERR Syntax error in HELLO option '${redactSecrets(options[at] ?? '')}'`);
   }
-  session.grants();
+  session.authenticate();
   session.protocol = protocol;
   return new Pairs([
     ['server', 'redis'],

@@ -1,4 +1,4 @@
-import type { Socket } from 'node:net';
+import type { ServerHttp2Session } from 'node:http2';
 import {
   Metadata,
   Server,
@@ -17,21 +17,24 @@ import { nodeRuntime } from '../../../base/node_runtime.js';
 import type { Runtime } from '../../../base/runtime.js';
 import {
   concurrentStreamsMax,
+  grpcRequestBytesMax,
+  type RequestBounds,
   serverCloseGraceMs,
   serverKeepaliveTimeMs,
   serverKeepaliveTimeoutMs,
-  serverSilentIntervalsMax,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
-import { type CallLabeler, tuneSessions } from './http2_sessions.js';
+import { addHttp2Options, type CallLabeler, tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
 import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
+import { destroyWhenSilent, resetLimits, retireBeforeResetLimit } from './session_watch.js';
 import { getCallIdentity } from './tls_acceptor.js';
 
 export interface GrpcService {
   readonly definition: ServiceDefinition;
   readonly implementation: UntypedServiceImplementation;
+  readonly bounds?: RequestBounds | undefined;
 }
 
 /** `runtime` defaults to the real clock. The listener applies `tls` only if `address` is a string. */
@@ -63,7 +66,7 @@ export interface GrpcServer {
 }
 
 const serverOptions: ChannelOptions = {
-  'grpc.max_receive_message_length': frameBytesMax,
+  'grpc.max_receive_message_length': grpcRequestBytesMax,
   'grpc.max_send_message_length': frameBytesMax,
   'grpc.keepalive_time_ms': serverKeepaliveTimeMs,
   'grpc.keepalive_timeout_ms': serverKeepaliveTimeoutMs,
@@ -85,7 +88,9 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const interceptors = [limitOpenCalls(), limitHealthAndReflection(healthNames)];
   if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
-  for (const { definition, implementation } of services) server.addService(limitRequests(definition), implementation);
+  for (const { definition, implementation, bounds } of services) {
+    server.addService(limitRequests(definition, bounds), implementation);
+  }
   const health = new HealthImplementation();
   const setServing = (serving: boolean): void => {
     for (const name of healthNames) health.setStatus(name, serving ? 'SERVING' : 'NOT_SERVING');
@@ -93,16 +98,29 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   setServing(options.isServing ?? true);
   health.addToServer(server);
   addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
+  const hasResetLimits = addHttp2Options(server, resetLimits);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-  if (!tuneSessions(server, new ConnectionGuard(logger), options.labelCall))
+  const methods = services.flatMap(({ definition }) => Object.values(definition));
+  const injected: ServerHttp2Session[] = [];
+  const isTuned = tuneSessions(server, {
+    guard: new ConnectionGuard(logger),
+    labelCall: options.labelCall,
+    streamingPaths: new Set(methods.flatMap(({ path, responseStream }) => (responseStream ? path : []))),
+    onSession: (session) => {
+      injected.push(session);
+      retireBeforeResetLimit(session, runtime);
+    },
+  });
+  if (!isTuned || !hasResetLimits) {
     logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
+  }
   const listener =
     typeof address === 'string' ? await new PortListener({ runtime, logger, tls }).listen(address) : address;
   listener.serve({
     acceptFrames: options.acceptFrames ?? ((socket): void => void socket.destroy()),
     acceptOther: (socket) => {
-      destroyWhenSilent(socket, runtime);
       injector.injectConnection(socket);
+      destroyWhenSilent(socket, injected.pop() ?? null, runtime);
     },
   });
   let closing: Promise<void> | null = null;
@@ -111,22 +129,6 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     return (closing ??= shutDown(server, listener, runtime, closeGraceMs));
   };
   return { port: listener.port, server, setServing, close };
-}
-
-/**
- * Destroys a connection on which nothing arrives, although a live client acknowledges the keepalive pings.
- * Intervals are counted, so a pause of this process does not count as silence. The keepalive timeout of
- * grpc-js would count that pause, and would leave the socket open until the client has read all bytes.
- */
-function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
-  let { bytesRead } = socket;
-  let silentIntervals = 0;
-  const timer = runtime.every(serverKeepaliveTimeMs, () => {
-    silentIntervals = socket.bytesRead === bytesRead ? silentIntervals + 1 : 0;
-    bytesRead = socket.bytesRead;
-    if (silentIntervals >= serverSilentIntervalsMax) socket.destroy();
-  });
-  socket.once('close', () => timer.cancel());
 }
 
 /** Denies server-only methods to callers that do not have a server certificate. */

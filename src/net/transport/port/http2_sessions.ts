@@ -9,11 +9,20 @@ import {
 } from 'node:http2';
 import { realTimers } from '../../../base/real_time.js';
 import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
-import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
+import { flowControlWindowBytes, grpcTimeoutMsMax, unfinishedBytesMax } from '../limits.js';
 import type { ConnectionGuard } from './connection_guard.js';
 
 /** May add headers to a call before gRPC reads them. `settings` are those of the client's connection. */
 export type CallLabeler = (headers: IncomingHttpHeaders, settings: Settings | undefined) => void;
+
+interface SessionTuning {
+  readonly guard: ConnectionGuard;
+  readonly labelCall: CallLabeler | undefined;
+  /** The paths of the methods whose responses are streams. */
+  readonly streamingPaths: ReadonlySet<string>;
+  /** Called for each session, before the injection of its connection returns. */
+  readonly onSession: (session: ServerHttp2Session) => void;
+}
 
 /**
  * Guards the sessions of a gRPC server, enlarges their receive windows, limits the memory of incomplete
@@ -24,7 +33,7 @@ export type CallLabeler = (headers: IncomingHttpHeaders, settings: Settings | un
  * found, in which case the server runs without these settings. Call this after creating a connection
  * injector.
  */
-export function tuneSessions(server: Server, guard: ConnectionGuard, labelCall?: CallLabeler): boolean {
+export function tuneSessions(server: Server, { guard, labelCall, streamingPaths, onSession }: SessionTuning): boolean {
   const unfinished = new UnfinishedBytes(unfinishedBytesMax);
   const inner: unknown = Reflect.get(server, 'http2Servers');
   if (!(inner instanceof Map) || inner.size === 0) return false;
@@ -32,6 +41,7 @@ export function tuneSessions(server: Server, guard: ConnectionGuard, labelCall?:
     if (!(http2Server instanceof EventEmitter)) return false;
     http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
       refuseCompression(stream, headers);
+      clampTimeout(headers, streamingPaths);
       labelCall?.(headers, stream.session?.remoteSettings);
     });
     http2Server.on('session', (session: ServerHttp2Session) => {
@@ -39,9 +49,52 @@ export function tuneSessions(server: Server, guard: ConnectionGuard, labelCall?:
       session.settings({ initialWindowSize: flowControlWindowBytes });
       session.setLocalWindowSize(flowControlWindowBytes);
       boundCalls(session, unfinished);
+      onSession(session);
     });
   }
   return true;
+}
+
+/**
+ * Adds options for the HTTP/2 servers that a gRPC server creates afterwards. grpc-js does not pass them on.
+ */
+export function addHttp2Options(server: Server, options: object): boolean {
+  const common: unknown = Reflect.get(server, 'commonServerOptions');
+  if (typeof common !== 'object' || common === null) return false;
+  Object.assign(common, options);
+  return true;
+}
+
+/**
+ * Cancels a call of a gRPC server, and discards its unsent responses. A status would wait behind them for a
+ * client that does not read. Returns false if the private stream of the call is not found.
+ */
+export function resetCall(call: object): boolean {
+  let inner: unknown = Reflect.get(call, 'call');
+  for (; typeof inner === 'object' && inner !== null; inner = Reflect.get(inner, 'nextCall')) {
+    const stream = Reflect.get(inner, 'stream') as ServerHttp2Stream | undefined;
+    if (stream === undefined) continue;
+    // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
+    realTimers.immediate(() => stream.close(constants.NGHTTP2_CANCEL));
+    return true;
+  }
+  return false;
+}
+
+/** Eight digits of a smaller unit cannot overflow. */
+const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000 };
+
+/**
+ * grpc-js truncates a timeout to 32 bits, so a long one may expire at once. A stream could outlast the
+ * longest one that fits, so its deadline is left to the client.
+ */
+function clampTimeout(headers: IncomingHttpHeaders, streamingPaths: ReadonlySet<string>): void {
+  const timeout = headers['grpc-timeout'];
+  if (typeof timeout !== 'string') return;
+  const timeoutMs = parseInt(timeout, 10) * (timeoutUnitsMs[timeout.slice(-1)] ?? 0);
+  if (!(timeoutMs > grpcTimeoutMsMax)) return;
+  if (streamingPaths.has(headers[':path'] ?? '')) delete headers['grpc-timeout'];
+  else headers['grpc-timeout'] = `${Math.floor(grpcTimeoutMsMax / 1000)}S`;
 }
 
 /** A gRPC message starts with a flags byte and the length of its content. */

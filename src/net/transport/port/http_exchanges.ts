@@ -13,6 +13,7 @@ import {
   httpStreamsMax,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
+import { resetLimits, retireBeforeResetLimit } from './session_watch.js';
 import { peekFirstBytes, SocketServer, type SocketServerOptions } from './socket_server.js';
 import { httpOverSockets } from './http_server.js';
 
@@ -53,11 +54,13 @@ export function startHttpExchanges(
     });
   }, guard);
   const http2 = createHttp2Server({
+    ...resetLimits,
     settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: flowControlWindowBytes },
   });
   http2.on('session', (session) => {
     guard.guardSession(session);
     session.setLocalWindowSize(flowControlWindowBytes);
+    retireBeforeResetLimit(session, runtime);
   });
   // The connection's 'close' event follows and does the cleanup.
   http2.on('sessionError', () => undefined);

@@ -1,19 +1,42 @@
-import { ServerInterceptingCall, type ServerInterceptor, type ServiceDefinition, status } from '@grpc/grpc-js';
-import { BinaryReader } from '@bufbuild/protobuf/wire';
-import { openRequestsBytesMax, requestNumbersMax, streamedNumbersMax } from '../limits.js';
+import {
+  ServerInterceptingCall,
+  type ServerInterceptor,
+  type ServiceDefinition,
+  status,
+  type StatusObject,
+} from '@grpc/grpc-js';
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import { frameBytesMax } from '../../../base/limits.js';
+import { errorMessage } from '../../../base/thrown.js';
+import { openRequestsBytesMax, type RequestBounds, requestNumbersMax, streamedNumbersMax } from '../limits.js';
+import { toErrorStatus } from './error_status.js';
 
-/** Rejects requests that have too many elements. The generated decoders impose no limit of their own. */
-export function limitRequests(definition: ServiceDefinition): ServiceDefinition {
+/**
+ * Rejects requests that have too many elements or cannot be decoded. The generated decoders impose no limit
+ * of their own. The server needs limitOpenCalls(), which sends the rejections.
+ */
+export function limitRequests(definition: ServiceDefinition, bounds?: RequestBounds): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
-    const numbersMax = method.requestStream ? streamedNumbersMax : requestNumbersMax;
-    const requestDeserialize = (bytes: Buffer): object => {
+    const numbersMax = method.requestStream ? streamedNumbersMax : (bounds?.numbersMax ?? requestNumbersMax);
+    const decode = (bytes: Buffer): object => {
+      if (bounds === undefined && bytes.length > frameBytesMax) throw new TooLargeError(`${frameBytesMax} bytes`);
+      const fields = bounds === undefined ? null : countFields(bytes, bounds.fieldsMax);
       const reader = new BoundedReader(bytes, numbersMax);
       // Generated decoders also accept a reader. A pass-through decoder returns the reader unchanged, and its
       // bytes are decoded elsewhere.
       const request = Reflect.apply(method.requestDeserialize, method, [reader]) as object;
       if (request === reader) return bytes;
-      memoryEstimates.set(request, bytes.length + (numbersMax - reader.left) * bytesPerNumber);
+      const objectBytes = fields === null ? (numbersMax - reader.left) * bytesPerNumber : fields * bytesPerField;
+      memoryEstimates.set(request, bytes.length + objectBytes);
       return request;
+    };
+    const requestDeserialize = (bytes: Buffer): object => {
+      try {
+        return decode(bytes);
+      } catch (error) {
+        // grpc-js would report an exception as INTERNAL, which leaves the outcome of a write unknown.
+        return new UndecodableRequest(error);
+      }
     };
     const responseSerialize = (response: object): Buffer => {
       const bytes = method.responseSerialize(response);
@@ -28,6 +51,47 @@ export function limitRequests(definition: ServiceDefinition): ServiceDefinition 
 /** The approximate memory in bytes of each decoded request and each encoded response. */
 const memoryEstimates = new WeakMap<object, number>();
 const bytesPerNumber = 128;
+const bytesPerField = 512;
+
+class TooLargeError extends Error {
+  constructor(limit: string) {
+    super(`the request has more than ${limit}: split it into several requests`);
+  }
+}
+
+/** Takes the place of a request, until limitOpenCalls() has sent its status. */
+class UndecodableRequest {
+  readonly status: StatusObject;
+
+  constructor(error: unknown) {
+    const [reason, message] =
+      error instanceof TooLargeError
+        ? ['BATCH_TOO_LARGE', error.message]
+        : ['MALFORMED', `the request is malformed, or has an integer above 2^53 - 1: ${errorMessage(error)}`];
+    const metadata = { field: 'request', reason, retryable: 'false', may_be_applied: 'false' };
+    this.status = toErrorStatus(status.INVALID_ARGUMENT, message, { reason: 'INVALID_ARGUMENT', metadata });
+  }
+}
+
+/** Counts the fields at the top level without allocating anything for them. */
+function countFields(bytes: Buffer, fieldsMax: number): number {
+  const reader = new BinaryReader(bytes);
+  let fields = 0;
+  while (reader.pos < reader.len) {
+    if (++fields > fieldsMax) throw new TooLargeError(`${fieldsMax} elements`);
+    const [number, type] = reader.tag();
+    // A group can contain any number of fields, and proto3 has none.
+    if (type === WireType.StartGroup) throw new Error(`field ${number} is a group`);
+    reader.skip(type, number);
+  }
+  return fields;
+}
+
+function busyStatus(): StatusObject {
+  const metadata = { limit: 'open_requests', retryable: 'true', may_be_applied: 'false' };
+  const message = 'too many large requests: try again';
+  return toErrorStatus(status.RESOURCE_EXHAUSTED, message, { reason: 'SERVER_BUSY', metadata });
+}
 
 class BoundedReader extends BinaryReader {
   left: number;
@@ -48,7 +112,7 @@ class BoundedReader extends BinaryReader {
   }
 
   #count(): void {
-    if (--this.left < 0) throw new Error('the request has too many elements');
+    if (--this.left < 0) throw new TooLargeError('the allowed number of elements');
   }
 }
 
@@ -102,13 +166,17 @@ export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
       super.start({
         onReceiveMetadata: (metadata) => handler?.onReceiveMetadata(metadata),
         onReceiveMessage: (request: object) => {
+          if (request instanceof UndecodableRequest) {
+            this.sendStatus(request.status);
+            return;
+          }
           const bytes = memoryEstimates.get(request) ?? 0;
           own += bytes;
           openBytes += bytes;
           // A request must leave as much memory free as it uses, so large requests are rejected before small
           // ones.
           if (bytes <= bytesMax - openBytes) handler?.onReceiveMessage(request);
-          else this.sendStatus({ code: status.RESOURCE_EXHAUSTED, details: 'too many large requests: try again' });
+          else this.sendStatus(busyStatus());
         },
         onReceiveHalfClose: () => handler?.onReceiveHalfClose(),
         onCancel: () => {
@@ -122,7 +190,13 @@ export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
     }
   }
   return ({ requestStream, responseStream }, call) =>
-    requestStream ? new ServerInterceptingCall(call) : new CountedCall(call, !responseStream);
+    requestStream ? rejectUndecodable(call) : new CountedCall(call, !responseStream);
+}
+
+function rejectUndecodable(call: Parameters<ServerInterceptor>[1]): ServerInterceptingCall {
+  const onReceiveMessage = (request: object, next: (request: object) => void): void =>
+    request instanceof UndecodableRequest ? call.sendStatus(request.status) : next(request);
+  return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMessage }) });
 }
 
 /**

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { replaceFile } from '../../../base/replace_file.js';
 import type { KeyEntry, SkerryClient } from '../../../client/index.js';
 import { isLock } from '../../../client/recipes/locks/is_lock.js';
+import { isIdempotencyRow } from '../../../net/wire/client_rows.js';
 import { entryToJson } from '../byte_text.js';
 import { keysCommand } from '../command_context.js';
 import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
@@ -19,10 +20,10 @@ interface ExportFlags extends SyntaxFlags {
   readonly prefix?: string;
 }
 
-/** Yields the lines of an export, skipping locks. */
+/** Yields the lines of an export, skipping locks and the gateway's idempotency records. */
 export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = false): AsyncGenerator<string> {
   for await (const entry of entries) {
-    if (isLock(entry)) continue;
+    if (isLock(entry) || (entry.expiresAtMs !== 0 && isIdempotencyRow(entry.key, entry.value))) continue;
     const line = JSON.stringify(entryToJson(entry, base64));
     // JSON escapes a control character as six characters, but in base64 every entry fits the line limit.
     yield `${line.length > importLineBytesMax ? JSON.stringify(entryToJson(entry, true)) : line}\n`;

@@ -227,7 +227,7 @@ export interface WriteRequest {
   /**
    * A unique text of up to 256 bytes, such as a UUID. For an hour, the same request from the same user with
    * this key gets the first response again at every store, and is not applied again. A different request with
-   * this key is rejected.
+   * this key is rejected. A request without mutations is not recorded, and is evaluated again.
    */
   idempotencyKey: string;
   reservedKeys: boolean;
@@ -3022,9 +3022,10 @@ export const LockResponse: MessageFns<LockResponse> = {
  * no ErrorInfo. Stores of release 0.3.0 and earlier accept 64 MiB.
  *
  * A store ends a stream with a retryable error if the caller should continue at another store:
- *   - UNAVAILABLE if the store is stopping, or has been cut off from the cluster for 5 seconds.
+ *   - UNAVAILABLE if the store is stopping, or has been cut off from most shards of the keyspace for 5 seconds.
  *   - RESOURCE_EXHAUSTED with the reason SERVER_BUSY and `limit: stream_memory` if the streams of the store hold
- *     too much memory, and this one has waited longest for its caller to read.
+ *     too much memory. If a response is still waiting for the caller to read it, the store resets the stream
+ *     instead, and the caller gets CANCELLED without an ErrorInfo.
  * A store that is frozen or unreachable cannot do that, and a proxy may answer pings in its place. To detect it,
  * set `heartbeat_ms` in the request:
  *   - The first response is a heartbeat. Afterwards, the store sends one whenever it has sent nothing for

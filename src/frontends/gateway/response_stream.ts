@@ -1,0 +1,134 @@
+import type { Writable } from 'node:stream';
+import type { TimerHandle } from '../../base/runtime.js';
+import type { BufferMeter } from '../../client/core/raw_types.js';
+import { SkerryError } from '../../client/errors.js';
+import { resetCall } from '../../net/transport/port/http2_sessions.js';
+import type { StreamAccount } from '../shared/index.js';
+import type { GatewayCall, GatewayOptions } from './gateway_call.js';
+import { heartbeatMsMax, heartbeatMsMin, responseBytesMax, unreadLingerMs } from './limits.js';
+
+/**
+ * The responses of a watch, feed or lock: their backpressure, their heartbeats and the memory that they hold.
+ */
+export class ResponseStream {
+  readonly #options: GatewayOptions;
+  readonly #call: GatewayCall;
+  readonly #grpc: Writable;
+  readonly #account: StreamAccount;
+  #sendHeaders: (() => void) | null;
+  #meteredBytes = 0;
+  /** The responses that were written, and those of them that the connection has accepted. */
+  #written = 0;
+  #accepted = 0;
+  #heartbeat: { readonly intervalMs: number; readonly response: object } | null = null;
+  /** The next heartbeat, or after close() the end of the wait for the reader. */
+  #timer: TimerHandle | null = null;
+  #isClosed = false;
+
+  constructor(options: GatewayOptions, call: GatewayCall, grpc: Writable, sendHeaders: () => void) {
+    this.#options = options;
+    this.#call = call;
+    this.#grpc = grpc;
+    this.#sendHeaders = sendHeaders;
+    this.#account = options.streams.open({
+      source: () => call.client,
+      blockedAt: () => (this.#accepted < this.#written ? this.#accepted : null),
+      check: () => this.#reauthorize(),
+      end: (cause, error) => {
+        call.abort(error);
+        if (cause === 'memory') this.#discardUnsent();
+      },
+    });
+  }
+
+  /** Counts the changes that wait for the caller. One response of them also exists as an encoded copy. */
+  readonly meter: BufferMeter = (bytes) => {
+    if (this.#isClosed) return;
+    const before = withCopy(this.#meteredBytes);
+    this.#meteredBytes += bytes;
+    this.#account.count(withCopy(this.#meteredBytes) - before);
+  };
+
+  /** @throws SkerryError SERVER_BUSY */
+  waitForMemory(): Promise<void> {
+    return this.#options.streams.waitForMemory(this.#call.signal);
+  }
+
+  /** Sends the response now, and whenever the stream has been idle for the interval. 0 means never. */
+  startHeartbeats(intervalMs: number, response: object): void {
+    if (intervalMs === 0) return;
+    this.#heartbeat = { intervalMs: Math.min(Math.max(intervalMs, heartbeatMsMin), heartbeatMsMax), response };
+    this.#write(response);
+  }
+
+  stopHeartbeats(): void {
+    this.#heartbeat = null;
+    this.#timer?.cancel();
+  }
+
+  /** Resolves once the connection has accepted the response, which applies backpressure. */
+  send(response: object): Promise<void> {
+    const { signal } = this.#call;
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const abort = (): void => reject(signal.reason as Error);
+      signal.addEventListener('abort', abort);
+      this.#write(response, () => {
+        signal.removeEventListener('abort', abort);
+        resolve();
+      });
+    });
+  }
+
+  /** A response that is still unsent stays in the account until it is read or discarded. */
+  close(): void {
+    this.stopHeartbeats();
+    this.#isClosed = true;
+    if (this.#accepted === this.#written || this.#grpc.destroyed) this.#account.close();
+    else this.#timer = this.#options.runtime.after(unreadLingerMs, () => this.#discardUnsent());
+  }
+
+  #write(response: object, onAccepted?: () => void): void {
+    this.#sendHeaders?.();
+    this.#sendHeaders = null;
+    this.#timer?.cancel();
+    this.#written++;
+    this.#grpc.write(response, () => {
+      this.#accepted = Math.min(this.#accepted + 1, this.#written);
+      if (this.#accepted === this.#written) this.#onIdle();
+      onAccepted?.();
+    });
+  }
+
+  #onIdle(): void {
+    this.#timer?.cancel();
+    const heartbeat = this.#heartbeat;
+    if (this.#isClosed) this.#account.close();
+    else if (heartbeat !== null) {
+      this.#timer = this.#options.runtime.after(heartbeat.intervalMs, () => this.#write(heartbeat.response));
+    }
+  }
+
+  #discardUnsent(): void {
+    if (this.#accepted === this.#written) return;
+    if (!resetCall(this.#grpc)) {
+      this.#options.logger.warn({}, 'cannot reset a stream of grpc-js; its unread response stays in memory');
+    }
+    this.stopHeartbeats();
+    this.#accepted = this.#written;
+    this.#account.close();
+  }
+
+  #reauthorize(): void {
+    try {
+      this.#call.authorize();
+    } catch (error) {
+      if (!(error instanceof SkerryError)) throw error;
+      this.#call.abort(error);
+    }
+  }
+}
+
+function withCopy(bytes: number): number {
+  return bytes + Math.min(bytes, responseBytesMax);
+}

@@ -1,0 +1,70 @@
+import t from 'tap';
+import { cutOffChecksMax, stalledChecksMax, streamCheckMs } from '../../../src/frontends/shared/limits.js';
+import { OpenStreams } from '../../../src/frontends/shared/index.js';
+import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+
+function setUp() {
+  const clock = new VirtualClock();
+  const streams = new OpenStreams(new VirtualRuntime(clock, 1), () => true, { pressureBytes: 100, bytesMax: 1_000 });
+  const ended: string[] = [];
+  const open = (name: string, bytes: number, blockedAt: () => number | null, reachesShards = () => true) => {
+    const source = { reachesShards };
+    const stream = streams.open({
+      source: () => source,
+      blockedAt,
+      check: () => undefined,
+      end: (cause) => {
+        ended.push(`${name}: ${cause}`);
+        stream.close();
+      },
+    });
+    stream.count(bytes);
+    return stream;
+  };
+  const check = (times: number): Promise<void> => clock.advance(times * streamCheckMs);
+  return { streams, ended, open, check };
+}
+const stalled = (): number => 0;
+
+t.test('under pressure, the longest stalled streams end, and slow readers continue', async (t) => {
+  const { streams, ended, open, check } = setUp();
+  let position = 0;
+  open('slow', 90, () => position++);
+  open('first', 80, stalled);
+  await check(10);
+  t.strictSame(ended, [], 'there is no pressure yet');
+  open('not blocked', 10, () => null);
+  open('second', 80, stalled);
+  open('third', 80, stalled);
+  await check(1);
+  t.strictSame(ended, ['first: memory']);
+  await check(stalledChecksMax + 10);
+  t.strictSame(ended, ['first: memory', 'second: memory']);
+  t.equal(streams.heldBytes, 180);
+});
+
+t.test('at the hard limit, the newest large stream ends immediately', async (t) => {
+  const { streams, ended, open } = setUp();
+  const old = open('old', 450, stalled);
+  const evicted = open('new', 450, stalled);
+  open('small', 1, stalled);
+  old.count(100);
+  t.strictSame(ended, ['new: memory']);
+  evicted.count(-450);
+  t.equal(streams.heldBytes, 551, 'an ended stream no longer changes the account');
+});
+
+t.test('a stream ends only if its store stays cut off', async (t) => {
+  const { ended, open, check } = setUp();
+  let isReachable = false;
+  open('watch', 0, stalled, () => isReachable);
+  open('other keyspace', 0, stalled);
+  await check(cutOffChecksMax - 1);
+  isReachable = true;
+  await check(1);
+  isReachable = false;
+  await check(cutOffChecksMax - 1);
+  t.strictSame(ended, []);
+  await check(1);
+  t.strictSame(ended, ['watch: cutOff']);
+});
