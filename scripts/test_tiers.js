@@ -49,9 +49,15 @@ export const nightlyParts = {
     files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/diagnosis.'],
   },
   seeds: {
-    subject: '500 seeds of the simulator',
+    subject: '250 seeds of the simulator',
     files: ['sim/many_seeds.'],
     env: (seed) => ({ SEED: String(seed) }),
+  },
+  seeds2: {
+    subject: 'the next 250 seeds',
+    files: [],
+    reruns: ['sim/many_seeds.'],
+    env: (seed) => ({ SEED: String(seed + 250) }),
   },
   random: {
     subject: 'the other randomized tests, with new seeds',

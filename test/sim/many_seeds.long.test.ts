@@ -4,15 +4,17 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 
 const first = Number(process.env['SEED'] ?? 1);
-const seeds = `${first}..${first + 499}`;
+const seeds = `${first}..${first + 249}`;
 
 t.test(`the simulator passes the seeds ${seeds}`, async (t) => {
   const main = fileURLToPath(import.meta.resolve('./main.js'));
-  const child = spawn(process.execPath, [main, '--seeds', seeds], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, [...process.execArgv, main, '--seeds', seeds], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   t.teardown(() => void child.kill());
   const [chunks, exit] = await Promise.all([child.stdout.toArray(), once(child, 'exit')]);
   const lines = Buffer.concat(chunks).toString().split('\n');
   const isPass = (line: string): boolean => /^seed \d+ ok:/.test(line);
   t.strictSame(exit, [0, null], 'the simulator succeeds', { output: lines.filter((line) => !isPass(line)) });
-  t.equal(lines.filter(isPass).length, 500);
+  t.equal(lines.filter(isPass).length, 250);
 });

@@ -28,7 +28,7 @@ type Backlog = Pick<ClientAdmission<Operation>, 'waiting' | 'inFlight'>;
  *
  *     submit ─▶ is the overload sustained,                 excess_demand
  *               and would it be queued for too long?       waiting_time
- *            ─▶ wait for a slot in the adaptive window     src/base/delay_window
+ *            ─▶ wait for a slot in the adaptive window     src/model/delay_window
  *            ─▶ does it have enough time left?             service_time
  *            ─▶ send
  *     a store rejects it ─▶ is there retry budget left?    overload_budget
