@@ -300,7 +300,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '(this.#offsetMs ?? this.trusted.offsetMs)',
     replace: 'this.trusted.offsetMs',
     about: 'a store that starts with a wrong clock is not outvoted (INV-48)',
-    foundBy: { seed: 2, focus: 'expiry', steps: 120 },
+    foundBy: { seed: 7, focus: 'expiry', steps: 120 },
   },
   {
     name: 'jump-is-trusted',
@@ -363,7 +363,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 2, focus: 'locks', steps: 400 },
+    foundBy: { seed: 9, focus: 'locks', steps: 400 },
   },
   {
     name: 'wait-for-a-store-that-is-down',
