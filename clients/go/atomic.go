@@ -6,6 +6,8 @@ import (
 	"context"
 	"crypto/rand"
 
+	"google.golang.org/protobuf/proto"
+
 	"skerry/internal/pb/gatewaypb"
 )
 
@@ -104,6 +106,9 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 		Holding:        a.holding,
 		Mutations:      a.mutations,
 		IdempotencyKey: rand.Text(),
+	}
+	if size := proto.Size(request); size > messageBytesMax {
+		return AtomicResult{}, invalidArgument("request", "BATCH_TOO_LARGE", "the write has %d bytes: divide it into several", size)
 	}
 	var response gatewaypb.WriteResponse
 	if e, mayBeApplied := a.client.callGateway(ctx, "Write", request, &response); mayBeApplied {

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+const batchMethod = "/skerry.v1.Kv/Batch"
+
 // batchStream carries the operations for one store. Those that arrive while it is sending share the next
 // message. It lasts as long as its connection.
 //
@@ -133,7 +135,7 @@ func (s *batchStream) nextMessage(sizeHint int) []byte {
 
 func (s *batchStream) receive() {
 	description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	stream, err := s.conn.NewStream(s.conn.ctx, description, "/skerry.v1.Kv/Batch", rawMessages)
+	stream, err := s.conn.NewStream(s.conn.ctx, description, batchMethod, rawMessages)
 	if err == nil {
 		go s.send(stream)
 	}

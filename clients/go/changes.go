@@ -90,6 +90,7 @@ func (c *Client) Changes(ctx context.Context, r Range, options ChangesOptions) i
 				After:        cursor,
 				Snapshot:     options.Snapshot,
 				Transactions: options.Transactions,
+				HeartbeatMs:  heartbeatMs,
 			}
 		}
 		receive := func(response *gatewaypb.ChangesResponse) bool {

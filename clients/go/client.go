@@ -15,6 +15,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -44,6 +45,14 @@ type Config struct {
 	// MaxPendingCalls limits the concurrent calls of Get, Put, Delete and Increment. Further ones fail with
 	// [ErrClientOverloaded]. The default is 250,000.
 	MaxPendingCalls int
+	// Logger receives lost connections and lost locks as warnings, and each failover at the debug level. By
+	// default, the client logs nothing.
+	Logger *slog.Logger
+	// DialOptions are added to the options of each gRPC connection, for example for interceptors or a stats
+	// handler. They cannot replace the dialer: set Dialer for that.
+	DialOptions []grpc.DialOption
+	// Dialer opens the connection to a host:port, for example through a tunnel. The default uses TCP.
+	Dialer func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // Client accesses one keyspace. It is safe for concurrent use, and is fastest if all goroutines share it.
@@ -77,15 +86,18 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	}
 	metadata := &callMetadata{token: config.Token}
 	options := []grpc.DialOption{grpc.WithTransportCredentials(transport), grpc.WithPerRPCCredentials(metadata)}
+	dialer := &dialer{append(options, config.DialOptions...), config.Dialer, config.Logger}
 	c := &Client{config: config, sessionRequest: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.placement = newPlacement(c.ctx, config.Placement, options, metadata)
-	c.stores = storeSet{ctx: c.ctx, options: options, byID: map[uint64]*store{}}
+	c.placement = newPlacement(c.ctx, config.Placement, dialer, metadata)
+	c.stores = storeSet{ctx: c.ctx, dialer: dialer, byID: map[uint64]*store{}}
 
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var e *Error
 	if c.clusterID, e = c.placement.findCluster(ctx); e == nil {
+		metadata.clusterID.Store(c.clusterID)
+		c.stores.clusterID = c.clusterID
 		_, e = c.openKeyspace(ctx, nil)
 	}
 	if e != nil {
@@ -119,6 +131,12 @@ func (c *Config) complete() error {
 	if c.MaxPendingCalls < 0 {
 		return invalidArgument("MaxPendingCalls", "OUT_OF_RANGE", "Config.MaxPendingCalls must not be negative")
 	}
+	if c.Dialer == nil {
+		c.Dialer = func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Keyspace = cmp.Or(c.Keyspace, "default")
 	c.Timeout = cmp.Or(c.Timeout, timeoutDefault)
 	c.MaxPendingCalls = cmp.Or(c.MaxPendingCalls, pendingCallsDefault)

@@ -1,10 +1,14 @@
 package skerry
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,10 +19,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// dialer has the settings of all connections of a client.
+type dialer struct {
+	options    []grpc.DialOption
+	openSocket func(context.Context, string) (net.Conn, error)
+	logger     *slog.Logger
+}
+
 // server is a store or a placement member, to which the client keeps at most one connection.
 type server struct {
 	address string
-	options []grpc.DialOption
+	dialer  *dialer
+	// greet is the first call on a connection, which is used only if it succeeds.
+	greet func(*connection) error
 	// ctx ends when the client is closed or no longer needs the server.
 	ctx   context.Context
 	close context.CancelFunc
@@ -32,8 +45,8 @@ type server struct {
 	retryAt time.Time
 }
 
-func newServer(ctx context.Context, address string, options []grpc.DialOption) *server {
-	s := &server{address: address, options: options}
+func newServer(ctx context.Context, address string, dialer *dialer, greet func(*connection) error) *server {
+	s := &server{address: address, dialer: dialer, greet: greet}
 	s.ctx, s.close = context.WithCancel(ctx)
 	return s
 }
@@ -92,9 +105,14 @@ func (s *server) startDial() (dialing <-chan struct{}, problem error) {
 	if s.dialing == nil && !time.Now().Before(s.retryAt) && s.ctx.Err() == nil {
 		s.dialing = make(chan struct{})
 		go func() {
-			c, err := dial(s.ctx, s.address, s.options)
+			c, err := s.dial()
 			s.mutex.Lock()
 			defer s.mutex.Unlock()
+			if err == nil && s.problem != nil {
+				s.dialer.logger.Info("skerry: reconnected", "address", s.address)
+			} else if err != nil && s.problem == nil && s.ctx.Err() == nil {
+				s.dialer.logger.Warn("skerry: cannot connect", "address", s.address, "error", err)
+			}
 			s.current.Store(c)
 			close(s.dialing)
 			s.dialing, s.problem, s.retryAt = nil, err, time.Now().Add(reconnectDelay)
@@ -109,49 +127,103 @@ type connection struct {
 	ctx  context.Context
 	fail context.CancelCauseFunc
 	// calls counts the calls that wait for the server, and hasRead says whether it has sent anything lately.
-	calls   atomic.Int64
-	hasRead atomic.Bool
+	calls     atomic.Int64
+	hasRead   atomic.Bool
+	bytesRead atomic.Int64
+	// isUploading is true from a large request until the response to a later probe.
+	isUploading atomic.Bool
+	// longStreams counts the watches, feeds and locks.
+	longStreams atomic.Int64
 }
 
-// dial returns a connection on which the server has responded.
-func dial(ctx context.Context, address string, options []grpc.DialOption) (*connection, error) {
+// newConnection returns a connection that opens its socket at the first call, and lasts until ctx ends.
+func (s *server) newConnection(ctx context.Context) (_ *connection, err error) {
 	c := &connection{}
-	options = append([]grpc.DialOption{
-		grpc.WithContextDialer(c.dialSocket),
+	var hasSocket atomic.Bool
+	openSocket := func(ctx context.Context, address string) (net.Conn, error) {
+		// gRPC would reconnect by itself, possibly to another server that has not been greeted.
+		if hasSocket.Load() {
+			return nil, errConnectionLost
+		}
+		socket, err := s.dialer.openSocket(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		hasSocket.Store(true)
+		return observedSocket{socket, c}, nil
+	}
+	options := slices.Concat([]grpc.DialOption{
 		grpc.WithIdleTimeout(0),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: idlePingInterval, Timeout: idlePingInterval}),
 		grpc.WithInitialWindowSize(receiveWindowBytes),
 		grpc.WithInitialConnWindowSize(receiveWindowBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
-	}, options...)
-	var err error
-	if c.ClientConn, err = grpc.NewClient("passthrough:///"+address, options...); err != nil {
+	}, s.dialer.options, []grpc.DialOption{grpc.WithContextDialer(openSocket)})
+	if c.ClientConn, err = grpc.NewClient("passthrough:///"+s.address, options...); err != nil {
 		return nil, err
 	}
 	c.ctx, c.fail = context.WithCancelCause(ctx)
 	context.AfterFunc(c.ctx, func() { c.Close() })
-	if err := c.probe(); c.GetState() != connectivity.Ready {
+	return c, nil
+}
+
+var errConnectionLost = errors.New("the connection was lost")
+
+// dial returns a connection on which the server has responded.
+func (s *server) dial() (*connection, error) {
+	c, err := s.newConnection(s.ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.greet(c); err != nil {
 		c.fail(err)
 		return nil, fmt.Errorf("cannot connect: %s", status.Convert(err).Message())
 	}
 	go func() {
 		c.WaitForStateChange(c.ctx, connectivity.Ready)
-		c.fail(fmt.Errorf("the connection was lost"))
+		if c.fail(errConnectionLost); s.ctx.Err() == nil {
+			s.dialer.logger.Warn("skerry: disconnected", "address", s.address, "error", context.Cause(c.ctx))
+		}
 	}()
-	go c.detectFrozenServer()
+	go s.detectFrozenServer(c)
 	return c, nil
 }
 
-// probe makes the server send something.
-func (c *connection) probe() error {
+// greetMember accepts any server, because each call to placement names the cluster.
+func (c *connection) greetMember() error {
+	if err := c.checkHealth(); c.GetState() != connectivity.Ready {
+		return cmp.Or(err, errConnectionLost)
+	}
+	return nil
+}
+
+func (c *connection) checkHealth() error {
 	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
 	defer cancel()
 	return c.Invoke(ctx, "/grpc.health.v1.Health/Check", []byte(nil), func([]byte) error { return nil }, rawMessages)
 }
 
+// probe makes the server send something. Any response counts, even an error. On a slow link, the probe waits
+// behind a large request, so the server may then respond on a second connection instead.
+func (s *server) probe(c *connection) {
+	if c.isUploading.Load() {
+		go func() {
+			if second, err := s.newConnection(c.ctx); err == nil {
+				defer second.fail(nil)
+				if second.checkHealth() == nil {
+					c.hasRead.Store(true)
+				}
+			}
+		}()
+	}
+	if c.checkHealth() == nil {
+		c.isUploading.Store(false)
+	}
+}
+
 // detectFrozenServer closes the connection if the server stays silent while calls wait for it. The kernel of a
 // paused server keeps the socket open, and gRPC's own pings would take more than ten seconds.
-func (c *connection) detectFrozenServer() {
+func (s *server) detectFrozenServer(c *connection) {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	for silentTicks := 0; ; {
@@ -170,33 +242,34 @@ func (c *connection) detectFrozenServer() {
 		}
 		switch silentTicks++; silentTicks {
 		case probeTicks:
-			go c.probe() // Any response counts, even an error.
+			go s.probe(c)
 		case frozenTicks:
 			c.fail(fmt.Errorf("no response for %v", frozenTicks*tick))
 		}
 	}
 }
 
-func (c *connection) dialSocket(ctx context.Context, address string) (net.Conn, error) {
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	return observedSocket{socket, &c.hasRead}, nil
-}
-
-// observedSocket notes every read, so that a large response on a slow network counts as a sign of life.
+// observedSocket notes the traffic, so that a large message on a slow link counts as a sign of life.
 type observedSocket struct {
 	net.Conn
-	hasRead *atomic.Bool
+	owner *connection
 }
 
 func (s observedSocket) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	if n > 0 {
-		s.hasRead.Store(true)
+		s.owner.hasRead.Store(true)
+		s.owner.bytesRead.Add(int64(n))
 	}
 	return n, err
+}
+
+func (s observedSocket) Write(b []byte) (int, error) {
+	// With TLS, the buffer arrives in records of half its size.
+	if len(b) >= uploadBytesMin/2 {
+		s.owner.isUploading.Store(true)
+	}
+	return s.Conn.Write(b)
 }
 
 // openStream opens a stream and sends its first message. The stream ends with ctx.

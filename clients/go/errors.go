@@ -24,7 +24,8 @@ const (
 	ErrFailedPrecondition Code = "FAILED_PRECONDITION"
 	// ErrServerBusy means that a store is overloaded, or that the keyspace has reached its rate limit.
 	ErrServerBusy Code = "SERVER_BUSY"
-	// ErrClientOverloaded means that more than [Config.MaxPendingCalls] calls are in progress.
+	// ErrClientOverloaded means that more than [Config.MaxPendingCalls] calls are in progress, or that the
+	// client has too many watches, feeds and locks.
 	ErrClientOverloaded Code = "CLIENT_OVERLOADED"
 	// ErrClientClosed means that [Client.Close] was called.
 	ErrClientClosed Code = "CLIENT_CLOSED"

@@ -7,6 +7,7 @@ import (
 	"path"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"skerry/internal/pb/kvpb"
 )
@@ -90,6 +92,8 @@ type fakeCluster struct {
 	pushes    chan *kvpb.WatchRoutesResponse
 	// sessionMetadata gets the metadata of AllocateIds.
 	sessionMetadata chan metadata.MD
+	// foreignStore is the id of a store whose address belongs to another cluster, or 0.
+	foreignStore atomic.Uint64
 }
 
 // fakeOp is an operation that has arrived on a batch stream.
@@ -158,11 +162,13 @@ func (c *fakeCluster) serve(storeID uint64) (address string) {
 			case <-stream.Context().Done():
 				return nil
 			}
+		case name == "Check":
+			return stream.SendMsg(&emptypb.Empty{})
 		case name == "Batch":
 			return c.serveBatch(storeID, stream)
 		}
 		return status.Error(codes.Unimplemented, method)
-	}))
+	}), grpc.StaticStreamWindowSize(receiveWindowBytes), grpc.StaticConnWindowSize(receiveWindowBytes))
 	go server.Serve(listener)
 	c.t.Cleanup(server.Stop)
 	return listener.Addr().String()
@@ -205,13 +211,20 @@ func (c *fakeCluster) serveBatch(storeID uint64, stream grpc.ServerStream) error
 				c.t.Errorf("store %d got %v", storeID, request)
 			}
 			for _, op := range request.Ops {
-				c.ops <- fakeOp{op, storeID, func(result *kvpb.BatchResult) {
+				arrived := fakeOp{op, storeID, func(result *kvpb.BatchResult) {
 					sending.Lock()
 					defer sending.Unlock()
 					result.Id = op.Id
 					// The client may have left.
 					_ = stream.SendMsg(&kvpb.BatchResponse{Results: []*kvpb.BatchResult{result}})
 				}, breakStream}
+				if storeID == c.foreignStore.Load() {
+					arrived.fail(&kvpb.Error{Detail: &kvpb.Error_ClusterMismatch{ClusterMismatch: &kvpb.ClusterMismatch{}}})
+				} else if op.ShardId == 0 {
+					arrived.fail(&kvpb.Error{Detail: &kvpb.Error_InvalidArgument{InvalidArgument: &kvpb.InvalidArgument{}}})
+				} else {
+					c.ops <- arrived
+				}
 			}
 		}
 	}()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -46,7 +47,17 @@ func gatewayError(err error) *Error {
 	case codes.Unimplemented:
 		return versionError("the store does not have the Gateway service")
 	case codes.ResourceExhausted:
-		return invalidArgument("request", "BATCH_TOO_LARGE", "%s", s.Message())
+		if strings.HasPrefix(s.Message(), "Received message larger than max") {
+			return invalidArgument("request", "BATCH_TOO_LARGE", "%s: divide the request into several", s.Message())
+		}
+		// A store of release 0.3.0 sends this text before it runs a call. Any other may come from a proxy.
+		wasRejected := strings.HasPrefix(s.Message(), "too many large requests")
+		return &Error{Code: ErrServerBusy, Message: s.Message(), Retryable: true, MayBeApplied: !wasRejected}
+	case codes.Internal:
+		// A store of release 0.3.0 cannot decode a write of more than about 16,000 keys.
+		if strings.HasPrefix(s.Message(), "Error deserializing request: the request has too many elements") {
+			return invalidArgument("request", "BATCH_TOO_LARGE", "%s: divide it, or upgrade the cluster", s.Message())
+		}
 	case codes.Unauthenticated:
 		return &Error{Code: ErrUnauthenticated, Message: s.Message()}
 	case codes.PermissionDenied:
@@ -62,7 +73,7 @@ func gatewayError(err error) *Error {
 // attempt avoids the store with the id last. mayBeApplied says whether any attempt had an unknown outcome.
 func (c *Client) failOver(ctx context.Context, last uint64, attempt func(*store, *connection) error) (_ *Error, mayBeApplied bool) {
 	var problem error
-	outdatedStores := map[uint64]bool{}
+	outdatedStores, fullStores := map[uint64]bool{}, map[uint64]bool{}
 	for retries := 0; c.ctx.Err() == nil; retries++ {
 		if ctx.Err() != nil {
 			return interruptedError(ctx, problem), mayBeApplied
@@ -82,16 +93,25 @@ func (c *Client) failOver(ctx context.Context, last uint64, attempt func(*store,
 			outdatedStores[last] = true
 			e.Retryable = len(outdatedStores) < count
 		}
+		if e.Code == ErrClientOverloaded && e.Details["limit"] == "streams" {
+			if fullStores[last] {
+				return e, mayBeApplied
+			}
+			fullStores[last] = true
+			continue
+		}
 		if !e.Retryable {
 			e.MayBeApplied = false
 			return e, mayBeApplied
 		}
 		if problem == nil || ctx.Err() == nil {
 			problem = e
+			c.config.Logger.DebugContext(ctx, "skerry: retrying at another store", "store", last, "error", e)
 		}
 		// A stream that has worked for a while starts with the shortest delay again.
 		if time.Since(began) > gatewayAttemptMin {
 			retries = 0
+			clear(fullStores)
 		}
 		delay := backoffDelay(retries)
 		if e.Code == ErrServerBusy {
@@ -126,7 +146,7 @@ func (c *Client) callGateway(ctx context.Context, method string, request, respon
 	deadline, _ := ctx.Deadline()
 	return c.failOver(ctx, 0, func(_ *store, conn *connection) error {
 		// A store that is cut off from the others must not use up all the time.
-		ctx, cancel := context.WithTimeout(ctx, max(gatewayAttemptMin, time.Until(deadline)/2))
+		ctx, cancel := context.WithTimeout(ctx, min(max(gatewayAttemptMin, time.Until(deadline)/2), gatewayAttemptMax))
 		defer cancel()
 		return conn.Invoke(ctx, gatewayService+method, request, response)
 	})
@@ -134,14 +154,23 @@ func (c *Client) callGateway(ctx context.Context, method string, request, respon
 
 // followGateway passes the responses of a stream to receive, until that returns false. begin is called for each
 // attempt, and returns its request.
-func followGateway[Response any](ctx context.Context, c *Client, method string, begin func() any, receive func(*Response) bool) *Error {
+func followGateway[Response any, Pointer interface {
+	*Response
+	streamResponse
+}](ctx context.Context, c *Client, method string, begin func() any, receive func(Pointer) bool) *Error {
 	e, _ := c.failOver(ctx, 0, func(_ *store, conn *connection) error {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		stream, err := conn.openStream(ctx, gatewayService+method, begin(), false)
+		stream, err := conn.openLongStream(ctx, method, begin(), false)
+		if err != nil {
+			return err
+		}
+		defer stream.close()
+		defer context.AfterFunc(ctx, stream.close)()
 		for err == nil {
-			response := new(Response)
-			if err = stream.RecvMsg(response); err == nil && !receive(response) {
+			if err = ctx.Err(); err != nil {
+				break
+			}
+			response := Pointer(new(Response))
+			if err = stream.receive(response); err == nil && !receive(response) {
 				return nil
 			}
 		}

@@ -7,8 +7,11 @@ const (
 	keyBytesMax   = 4 << 10
 	valueBytesMax = 8 << 20
 	tokenBytesMax = 256
-	// messageBytesMax is the size of a gRPC message in either direction.
-	messageBytesMax = 64 << 20
+	// messageBytesMax is the size of a gRPC message in either direction. It fits the largest atomic write.
+	messageBytesMax = 96 << 20
+	// longStreamsMax bounds the watches, feeds and locks of a connection. A store allows 10,000 streams on it, and
+	// the others are left for short calls and for locks that move.
+	longStreamsMax = 9900
 	// attemptTimeoutMax is the longest time for which a store works on one attempt.
 	attemptTimeoutMax = time.Minute
 	// recentRetryMax is the age up to which a retry may claim that its record in the shard has not expired.
@@ -48,6 +51,14 @@ const (
 	// after frozenTicks. Ticks are counted instead of time, so that a pause of this process blames no server.
 	probeTicks  = 10
 	frozenTicks = 25
+	// uploadBytesMin is a full write buffer of gRPC. It indicates a large request, behind which a probe may wait.
+	uploadBytesMin = 32 << 10
+	// A stream is left after silentHeartbeatsMax intervals without a message. An interval in which the connection
+	// has read downloadBytesMin does not count, because the heartbeat may be waiting behind a large response.
+	heartbeatInterval   = time.Second
+	heartbeatMs         = uint32(heartbeatInterval / time.Millisecond)
+	silentHeartbeatsMax = 5
+	downloadBytesMin    = 8 << 10
 	// idlePingInterval detects a dead connection that only waits for route changes. gRPC allows no less.
 	idlePingInterval = 10 * time.Second
 
@@ -62,8 +73,12 @@ const (
 
 	// gatewayAttemptMin is the least time that a store gets for a call before the next store is tried.
 	gatewayAttemptMin = 2 * time.Second
+	// gatewayAttemptMax is far below the 24 days at which a deadline overflows in stores of release 0.3.0.
+	gatewayAttemptMax = time.Hour
 	// atomicRetryMax ends the retries of an atomic write well before its idempotency key expires.
 	atomicRetryMax = 30 * time.Minute
+	// inspectedDepthMax ends the inspection of a JSON value that has a cycle in a field that is not encoded.
+	inspectedDepthMax = 1000
 	// listPageEntries is about one message of small entries.
 	listPageEntries = 1000
 

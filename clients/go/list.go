@@ -3,12 +3,13 @@ package skerry
 import (
 	"context"
 	"iter"
+	"reflect"
 
 	"skerry/internal/pb/gatewaypb"
 )
 
-// Range selects the keys that have a prefix and are in [Start, End). A nil field is no restriction, so the zero
-// Range is the whole keyspace. A hash keyspace supports no bounds.
+// Range selects the keys that have a prefix and are in [Start, End). A field that is nil or a nil slice is no
+// restriction, so the zero Range is the whole keyspace. A hash keyspace supports no bounds.
 type Range struct {
 	// A string or []byte matches the keys of the same kind that begin with it, including itself. A tuple
 	// matches only longer tuples: Tuple{"user"} matches Tuple{"user", 7}, but not Tuple{"user"}.
@@ -20,16 +21,21 @@ type Range struct {
 
 func (r Range) encode() (_ *gatewaypb.KeyRange, err error) {
 	encoded := &gatewaypb.KeyRange{FullScan: r.FullScan}
-	if r.Prefix != nil {
+	if !isNil(r.Prefix) {
 		encoded.Prefix, err = encodePrefix(r.Prefix)
 	}
-	if r.Start != nil && err == nil {
+	if !isNil(r.Start) && err == nil {
 		encoded.Start, err = appendKey(nil, r.Start)
 	}
-	if r.End != nil && err == nil {
+	if !isNil(r.End) && err == nil {
 		encoded.End, err = appendKey(nil, r.End)
 	}
 	return encoded, err
+}
+
+func isNil(key Key) bool {
+	value := reflect.ValueOf(key)
+	return key == nil || value.Kind() == reflect.Slice && value.IsNil()
 }
 
 // ListOptions has the options of [Client.List].

@@ -48,6 +48,7 @@ func (c *Client) Lock(ctx context.Context, name Key, options LockOptions) (*Lock
 		return nil, invalidArgument("TTL", "OUT_OF_RANGE", "the TTL is %v, and must be from %v to %v", ttl, lockTTLMin, lockTTLMax)
 	}
 	request := &gatewaypb.AcquireLock{Keyspace: c.config.Keyspace, TtlMs: uint32(ttl.Milliseconds()), NoWait: options.NoWait}
+	request.WillConfirm, request.HeartbeatMs = true, heartbeatMs
 	var err error
 	if request.Name, err = appendKey(nil, name); err != nil {
 		return nil, err
@@ -149,6 +150,7 @@ func (l *Lock) keep(stream *lockStream) {
 	defer close(l.finished)
 	defer l.client.locks.Delete(l)
 	defer l.expiry.Stop()
+	defer l.logLoss()
 	for stream != nil {
 		err := l.confirmRepeatedly(stream)
 		if err == nil {
@@ -168,6 +170,12 @@ func (l *Lock) keep(stream *lockStream) {
 		}
 	}
 	l.releaseError = l.release(stream)
+}
+
+func (l *Lock) logLoss() {
+	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLockLost) && l.validUntil.Load() != nil {
+		l.client.config.Logger.Warn("skerry: lost a lock", "name", decodeKey(l.name), "token", l.token, "error", cause)
+	}
 }
 
 // confirmRepeatedly returns nil when the lock has ended, or the reason to leave this store.

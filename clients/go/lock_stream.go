@@ -20,19 +20,22 @@ type lockStream struct {
 
 // openLockStream waits until the store has the lock, and returns its token. ctx limits only the wait.
 func openLockStream(ctx context.Context, storeID uint64, conn *connection, acquire *gatewaypb.AcquireLock) (*lockStream, uint64, error) {
-	streamCtx, cancel := context.WithCancel(conn.ctx)
-	defer context.AfterFunc(ctx, cancel)()
 	first := &gatewaypb.LockRequest{Request: &gatewaypb.LockRequest_Acquire{Acquire: acquire}}
-	stream, err := conn.openStream(streamCtx, gatewayService+"Lock", first, true)
-	var response gatewaypb.LockResponse
-	if err == nil {
-		err = stream.RecvMsg(&response)
-	}
+	stream, err := conn.openLongStream(ctx, "Lock", first, acquire.ResumeToken != 0)
 	if err != nil {
-		cancel()
 		return nil, 0, err
 	}
-	s := &lockStream{storeID: storeID, stream: stream, close: cancel, responses: make(chan *gatewaypb.LockResponse)}
+	defer context.AfterFunc(ctx, stream.close)()
+	var response gatewaypb.LockResponse
+	if err := stream.receive(&response); err != nil {
+		stream.close()
+		return nil, 0, err
+	}
+	// From here on, the confirmations show that the store is alive.
+	if stream.stopWatchdog != nil {
+		stream.stopWatchdog()
+	}
+	s := &lockStream{storeID: storeID, stream: stream, close: stream.close, responses: make(chan *gatewaypb.LockResponse)}
 	conn.calls.Add(1)
 	go func() {
 		defer conn.calls.Add(-1)
@@ -44,7 +47,7 @@ func openLockStream(ctx context.Context, storeID uint64, conn *connection, acqui
 			}
 			select {
 			case s.responses <- response:
-			case <-streamCtx.Done():
+			case <-stream.ctx.Done():
 			}
 		}
 	}()
@@ -59,6 +62,8 @@ func (s *lockStream) release(ctx context.Context) error {
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
 	s.send(&gatewaypb.LockRequest{Request: &gatewaypb.LockRequest_Release{Release: true}})
+	// Otherwise gRPC would reset the stream when it ends, and a store limits the resets of a connection.
+	_ = s.stream.CloseSend()
 	for range s.responses {
 	}
 	return s.err

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -24,6 +23,8 @@ type callMetadata struct {
 	token string
 	// generation is the highest one that a member list has named. Members of earlier ones reject the call.
 	generation atomic.Uint64
+	// clusterID makes the Gateway service of another cluster reject the call. It is 0 until it is known.
+	clusterID atomic.Uint64
 }
 
 func (m *callMetadata) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
@@ -34,6 +35,9 @@ func (m *callMetadata) GetRequestMetadata(context.Context, ...string) (map[strin
 	if generation := m.generation.Load(); generation > 0 {
 		metadata["skerry-generation"] = strconv.FormatUint(generation, 10)
 	}
+	if clusterID := m.clusterID.Load(); clusterID != 0 {
+		metadata["skerry-cluster-id"] = strconv.FormatUint(clusterID, 10)
+	}
 	return metadata, nil
 }
 
@@ -43,7 +47,7 @@ func (m *callMetadata) RequireTransportSecurity() bool { return false }
 type placement struct {
 	ctx        context.Context
 	configured []string
-	options    []grpc.DialOption
+	dialer     *dialer
 	metadata   *callMetadata
 
 	mutex sync.Mutex
@@ -52,8 +56,8 @@ type placement struct {
 	listVersion uint64
 }
 
-func newPlacement(ctx context.Context, addresses []string, options []grpc.DialOption, metadata *callMetadata) *placement {
-	p := &placement{ctx: ctx, configured: addresses, options: options, metadata: metadata}
+func newPlacement(ctx context.Context, addresses []string, dialer *dialer, metadata *callMetadata) *placement {
+	p := &placement{ctx: ctx, configured: addresses, dialer: dialer, metadata: metadata}
 	p.learn(&kvpb.MemberList{})
 	return p
 }
@@ -82,7 +86,7 @@ func (p *placement) learn(list *kvpb.MemberList) {
 	})
 	for _, address := range addresses {
 		if address != "" && !slices.ContainsFunc(p.members, func(member *server) bool { return member.address == address }) {
-			p.members = append(p.members, newServer(p.ctx, address, p.options))
+			p.members = append(p.members, newServer(p.ctx, address, p.dialer, (*connection).greetMember))
 		}
 	}
 }

@@ -2,14 +2,13 @@ package skerry
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"skerry/internal/pb/kvpb"
 )
@@ -39,12 +38,39 @@ func (s *store) openBatchStream(ctx context.Context, deadline time.Time, cluster
 	return s.stream.Load(), nil
 }
 
+// greetStore fails if the address now belongs to another cluster. It uses the batch stream, because the Gateway
+// service of release 0.3.0 does not check the cluster. A store rejects an operation without a shard at once.
+func (c *connection) greetStore(clusterID, storeID uint64) error {
+	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
+	defer cancel()
+	request := &kvpb.BatchRequest{ClusterId: clusterID, StoreId: storeID, WireVersion: wireVersion}
+	request.Ops = []*kvpb.BatchOp{{Op: &kvpb.BatchOp_Get{Get: []byte("probe")}}}
+	stream, err := c.openStream(ctx, batchMethod, request, true)
+	if err != nil {
+		return err
+	}
+	for {
+		var response kvpb.BatchResponse
+		if err := stream.RecvMsg(&response); err != nil {
+			return err
+		}
+		if len(response.Results) == 0 {
+			continue
+		}
+		if response.Results[0].GetError().GetClusterMismatch() != nil {
+			return errors.New("the address belongs to a store of another cluster")
+		}
+		return nil
+	}
+}
+
 // storeSet has the stores that placement has named.
 type storeSet struct {
-	ctx     context.Context
-	options []grpc.DialOption
-	mutex   sync.RWMutex
-	byID    map[uint64]*store
+	ctx       context.Context
+	dialer    *dialer
+	clusterID uint64
+	mutex     sync.RWMutex
+	byID      map[uint64]*store
 }
 
 func (s *storeSet) learn(stores []*kvpb.Store) {
@@ -57,7 +83,8 @@ func (s *storeSet) learn(stores []*kvpb.Store) {
 			delete(s.byID, named.StoreId)
 		}
 		if s.byID[named.StoreId] == nil && !isRemoved {
-			s.byID[named.StoreId] = &store{server: newServer(s.ctx, named.Address, s.options), id: named.StoreId}
+			greet := func(c *connection) error { return c.greetStore(s.clusterID, named.StoreId) }
+			s.byID[named.StoreId] = &store{server: newServer(s.ctx, named.Address, s.dialer, greet), id: named.StoreId}
 		}
 	}
 }

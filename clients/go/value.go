@@ -90,6 +90,9 @@ func encodeJSON(value any) (Value, error) {
 	if string(text) == "null" {
 		return Value{}, invalidArgument("value", "VALUE_MISSING", "nil cannot be stored: to remove an entry, call Delete")
 	}
+	if e := checkLossless(value, text); e != nil {
+		return Value{}, e
+	}
 	return Value{TagJSON, text}, nil
 }
 

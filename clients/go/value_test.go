@@ -1,8 +1,14 @@
 package skerry
 
 import (
+	"bytes"
+	"encoding/json"
+	"errors"
 	"math"
+	"math/big"
+	"sync"
 	"testing"
+	"time"
 )
 
 func TestValuesKeepTheirKind(t *testing.T) {
@@ -38,4 +44,37 @@ func TestValuesAreNotDecodedIntoTheWrongType(t *testing.T) {
 	expectError(t, must(encodeValue(Text("1"))).Decode(&small), ErrUnreadable)
 	expectError(t, must(encodeValue(1)).Decode(small), ErrUnreadable)
 	expectError(t, Value{Tag: 3}.Decode(new(any)), ErrUnreadable)
+}
+
+func TestValuesThatJSONWouldChangeAreRejected(t *testing.T) {
+	type inner struct{ Name string }
+	for _, value := range []any{
+		"\xff", []string{"\xff"}, map[string]int{"\xff": 1}, &struct{ inner }{inner{"\xff"}}, json.RawMessage("\"\xff\""),
+		bytes.NewBufferString("a"), new(bytes.Buffer), errors.New("a"), *big.NewInt(1), map[string]any{"a": errors.New("a")},
+	} {
+		_, err := encodeValue(value)
+		expectError(t, err, ErrInvalidArgument)
+	}
+	type record struct {
+		sync.Mutex
+		Guard   sync.Mutex
+		At      time.Time
+		Skipped string `json:"-"`
+		private string
+	}
+	for _, value := range []any{
+		"\ufffd", `\ufffd`, json.RawMessage(`"\ufffd"`), struct{}{}, map[string]struct{}{"a": {}}, []any{big.NewInt(1), "{}", nil},
+		&record{At: time.Now(), Skipped: "\xff", private: "\xff"},
+	} {
+		_, err := encodeValue(value)
+		check(t, err)
+	}
+}
+
+func TestNilSlicesDoNotRestrictARange(t *testing.T) {
+	for _, key := range []Key{[]byte(nil), Tuple(nil), RawKey(nil), []any(nil)} {
+		encoded := must(Range{Prefix: key, Start: key, End: key}.encode())
+		expect(t, len(encoded.Prefix)+len(encoded.Start)+len(encoded.End), 0)
+	}
+	expect(t, must(Range{Prefix: []byte{}}.encode()).Prefix, []byte{bytesKeyTag})
 }

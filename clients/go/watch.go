@@ -16,7 +16,7 @@ func (c *Client) Watch(ctx context.Context, keys ...Key) iter.Seq2[Batch, error]
 	if len(keys) == 0 {
 		return failedIterator[Batch](invalidArgument("keys", "MISSING", "Watch needs a key: use WatchRange for a range"))
 	}
-	request := &gatewaypb.WatchRequest{Keyspace: c.config.Keyspace}
+	request := &gatewaypb.WatchRequest{Keyspace: c.config.Keyspace, HeartbeatMs: heartbeatMs}
 	for _, key := range keys {
 		encoded, err := appendKey(nil, key)
 		if err != nil {
@@ -35,7 +35,7 @@ func (c *Client) WatchRange(ctx context.Context, r Range) iter.Seq2[Batch, error
 	if err != nil {
 		return failedIterator[Batch](err)
 	}
-	return c.watch(ctx, &gatewaypb.WatchRequest{Keyspace: c.config.Keyspace, Range: keyRange})
+	return c.watch(ctx, &gatewaypb.WatchRequest{Keyspace: c.config.Keyspace, HeartbeatMs: heartbeatMs, Range: keyRange})
 }
 
 func (c *Client) watch(ctx context.Context, request *gatewaypb.WatchRequest) iter.Seq2[Batch, error] {

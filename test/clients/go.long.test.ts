@@ -60,7 +60,7 @@ function storeActions(cluster: LocalCluster): Actions {
   };
 }
 
-t.test('the unit tests of the Go client pass', options, (t) => runGoTests(t, ['-skip=^Test(Secure)?Cluster']));
+t.test('the unit tests of the Go client pass', options, (t) => runGoTests(t, ['-skip=^(Test(Secure)?Cluster|Example)']));
 
 t.test('the Go client works with a cluster of three stores', options, async (t) => {
   const cluster = await clusterFor(t);
@@ -92,6 +92,7 @@ t.test('the Go client works with a cluster of three stores', options, async (t) 
   await kv.increment('shared counter', 40);
   const lock = await kv.lock(['js', 1], { ttl: 600_000 });
   await runGoTests(t, ['-run=^TestCluster'], env);
+  await runGoTests(t, ['-run=^Example'], env);
   await lock.release();
   const entries = await kv.getMany([tuple('go'), 'go text', Buffer.from('go'), 'shared counter']);
   t.strictSame(
