@@ -31,6 +31,9 @@ t.test("pip installs the client outside the checkout, where the README's example
   const hasTypes = 'from importlib.resources import files; print(files("skerry").joinpath("py.typed").is_file())';
   t.equal(await runProgram([installed, '-c', hasTypes], directory), 'True\n');
 
+  const files = 'from importlib.metadata import files; print(*(file.name for file in files("skerry")))';
+  t.match(await runProgram([installed, '-c', files], directory), /\bLICENSE\b/);
+
   const cluster = await clusterFor(t, { stores: 1 });
   await cluster.createKeyspace('default', { shards: 2 });
   const examples = [...readFileSync(join(pythonClientRoot, 'README.md'), 'utf8').matchAll(/```python\n(.*?)```/gs)];

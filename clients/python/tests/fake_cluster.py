@@ -25,6 +25,8 @@ class Stream:
         self.requests: asyncio.Queue[Any] = asyncio.Queue()
         self.responses: asyncio.Queue[Any] = asyncio.Queue()
         self.ended = asyncio.Event()
+        self.half_closed = asyncio.Event()
+        self.metadata: dict[str, Any] = {}
 
     async def receive(self) -> Any:
         return await asyncio.wait_for(self.requests.get(), TIMEOUT)
@@ -38,6 +40,10 @@ class FakeCluster:
     def __init__(self) -> None:
         self.shards = [shard(1, b"", b"m"), shard(2, b"m", b"")]
         self.generation = 0
+        self.probe_error = kv.Error(invalid_argument=kv.InvalidArgument())
+        self.health_checks: asyncio.Queue[str] = asyncio.Queue()
+        self.is_responsive: Callable[[str], bool] = lambda _: True
+        """Says whether the health checks from a peer get a response."""
         self.placement_metadata: dict[str, Any] = {}
         self._ops: asyncio.Queue[kv.BatchOp] = asyncio.Queue()
         self._calls: asyncio.Queue[Stream] = asyncio.Queue()
@@ -78,10 +84,12 @@ class FakeCluster:
 
         async def handle(requests: AsyncIterator[bytes], context: Any) -> None:
             stream = Stream()
+            stream.metadata = dict(context.invocation_metadata())
 
             async def read() -> None:
                 async for request in requests:
                     await on_request(stream, request_type.FromString(request))
+                stream.half_closed.set()
 
             reader = asyncio.create_task(read())
             try:
@@ -94,11 +102,17 @@ class FakeCluster:
 
         return grpc.stream_stream_rpc_method_handler(handle)
 
+    async def _check_health(self, _: bytes, context: Any) -> bytes:
+        self.health_checks.put_nowait(context.peer())
+        if not self.is_responsive(context.peer()):
+            await asyncio.Event().wait()
+        return b""
+
     async def _on_batch(self, stream: Stream, request: kv.BatchRequest) -> None:
         self._batch = stream
         for op in request.ops:
             if op.shard_id == 0:
-                self.fail(op, kv.Error(invalid_argument=kv.InvalidArgument()))
+                self.fail(op, self.probe_error)
             else:
                 await self._ops.put(op)
 
@@ -120,8 +134,9 @@ class FakeCluster:
                 routes=[kv.ShardRoute(shard=one, leader_store_id=1, term=1) for one in self.shards], stores=stores
             ),
         }
-        services = {
+        services: dict[str, dict[str, Any]] = {
             "skerry.v1.Placement": {name: self._placement(respond) for name, respond in placement.items()},
+            "grpc.health.v1.Health": {"Check": grpc.unary_unary_rpc_method_handler(self._check_health)},
             "skerry.v1.Kv": {"Batch": self._streaming(kv.BatchRequest, self._on_batch)},
             "skerry.gateway.v1.Gateway": {
                 name: self._streaming(getattr(gateway, f"{name}Request"), self._on_gateway)

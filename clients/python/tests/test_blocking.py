@@ -124,3 +124,44 @@ def test_a_client_without_references_is_closed_unless_it_holds_a_lock(cluster: C
         print(write.put("unreferenced", 1).commit().applied, next(watch)[0].entry.value)
     """
     assert run_program(cluster, code) == ["False", "True 1"]
+
+
+def test_finalizers_can_close_things_in_the_background_thread_and_at_exit(cluster: Cluster) -> None:
+    code = """
+        import gc
+
+        class Job:
+            def __init__(self):
+                self.kv, self.cycle = skerry.Client(placement, keyspace="ordered", timeout=120), self
+                self.lock = self.kv.lock("finalizer", ttl=600)
+                self.lock.acquire()
+
+            def __del__(self):
+                self.lock.release()
+                self.kv.close()
+
+        def follow():
+            with kv, kv.watch("finalizer") as watch, kv.lock("generator"):
+                yield from watch
+
+        gc.disable()
+        Job()
+        skerry._blocking._background.loop.call_soon_threadsafe(gc.collect)
+        job, changes = Job(), follow()
+        print(next(changes)[0].type)
+    """
+    assert run_program(cluster, code) == ["delete"]
+
+
+def test_a_process_that_gevent_has_patched_gets_the_remedy(cluster: Cluster) -> None:
+    code = """
+        import sys, types
+
+        sys.modules["gevent.monkey"] = types.SimpleNamespace(is_module_patched=lambda name: name == "threading")
+        for call in (kv.connect, lambda: asyncio.run(skerry.AsyncClient(placement).connect())):
+            try:
+                call()
+            except skerry.FailedPreconditionError as error:
+                print(error.reason)
+    """
+    assert run_program(cluster, code) == ["GEVENT", "GEVENT"]

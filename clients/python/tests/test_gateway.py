@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import grpc
 import pytest
-from clusters import TIMEOUT, raises
+from clusters import TIMEOUT, eventually, raises
 from fake_cluster import FakeCluster, Stream
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
@@ -14,6 +14,7 @@ import skerry
 from skerry import _limits as limits
 from skerry._gateway import to_error
 from skerry._proto import gateway_pb2 as pb
+from skerry._proto import kv_pb2 as kv
 
 BROKEN = grpc.StatusCode.UNAVAILABLE
 
@@ -185,3 +186,98 @@ async def test_a_cancelled_acquisition_releases_the_lock_after_its_stream_breaks
     stream.send(BROKEN)
     await respond(fake, [BROKEN])
     await expect_release(fake, 5)
+
+
+async def test_a_store_of_another_cluster_gets_no_call(fake: FakeCluster, caplog: pytest.LogCaptureFixture) -> None:
+    usual, fake.probe_error = fake.probe_error, kv.Error(cluster_mismatch=kv.ClusterMismatch())
+    commit = asyncio.create_task(fake.client.atomic().put("a", 1).commit())
+    await eventually(lambda: "another cluster" in caplog.text)
+    assert fake._calls.empty()
+    fake.probe_error = usual
+    stream = await respond(fake, [pb.WriteResponse(applied=True), grpc.StatusCode.OK])
+    assert await commit
+    assert stream.metadata["skerry-cluster-id"] == "1"
+
+
+async def test_calls_leave_a_store_that_only_acknowledges_pings(fake: FakeCluster) -> None:
+    batches = asyncio.create_task(take(fake.client.watch(start="a"), 2))
+    stream = await respond(fake, [pb.WatchResponse(heartbeat=True), [put(b"a", 1)]])
+    assert (await stream.receive()).heartbeat_ms > 0
+    fake.is_responsive = lambda _: False
+    await asyncio.wait_for(stream.ended.wait(), TIMEOUT)
+    fake.is_responsive = lambda _: True
+    await respond(fake, [[put(b"a", 2)]])
+    assert await batches == [["put a"], ["put a"]]
+
+
+async def test_a_congested_connection_is_kept_while_the_store_responds_on_another(fake: FakeCluster) -> None:
+    get = asyncio.create_task(fake.client.get("a"))
+    op = await fake.next_op()
+    congested = await fake.health_checks.get()
+    fake.is_responsive = lambda peer: peer != congested
+    for _ in range(2):
+        while await asyncio.wait_for(fake.health_checks.get(), TIMEOUT) == congested:
+            pass
+    fake.succeed(op)
+    assert await get is None
+
+
+@pytest.mark.parametrize(
+    ("status", "message", "code"),
+    [
+        (grpc.StatusCode.RESOURCE_EXHAUSTED, "too many large requests: try again", "SERVER_BUSY"),
+        (grpc.StatusCode.RESOURCE_EXHAUSTED, "Received message larger than max (2 vs 1)", "INVALID_ARGUMENT"),
+        (
+            grpc.StatusCode.INTERNAL,
+            "Error deserializing request: the request has too many elements",
+            "INVALID_ARGUMENT",
+        ),
+    ],
+)
+def test_bare_rejections_say_that_nothing_was_applied(status: grpc.StatusCode, message: str, code: str) -> None:
+    error = to_error(grpc.aio.AioRpcError(status, grpc.aio.Metadata(), grpc.aio.Metadata(), message, ""), is_write=True)
+    assert (error.code, error.may_be_applied, error.retryable) == (code, False, code == "SERVER_BUSY")
+
+
+async def test_streams_are_bounded(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "LONG_STREAMS_MAX", 1)
+    for _ in range(2):
+        watch = fake.client.watch("a")
+        _, stream = await asyncio.gather(take(watch, 1), respond(fake, [[deletion(b"a")]]))
+        with pytest.raises(skerry.OverloadedError):
+            await fake.client.lock("a").acquire()
+        await watch.aclose()
+        await asyncio.wait_for(stream.ended.wait(), TIMEOUT)
+
+
+async def test_only_a_failed_caller_cannot_release_a_shared_lock(fake: FakeCluster) -> None:
+    lock = fake.client.lock("a", ttl=3600)
+    acquire = asyncio.create_task(lock.acquire())
+    stream = await fake.next_call()
+    request = (await stream.receive()).acquire
+    assert (request.will_confirm, request.heartbeat_ms) == (True, limits.HEARTBEAT_MS)
+    stream.send(pb.LockResponse(heartbeat=True))
+    stream.send(pb.LockResponse(token=5))
+    assert (await stream.receive()).confirm
+    stream.send(pb.LockResponse(token=5, valid_for_ms=2_000_000))
+    assert await acquire
+    with raises("INVALID_ARGUMENT", "ALREADY_ACQUIRED"):
+        await lock.acquire()
+    await lock.release()
+    assert (lock.held, lock.token) == (True, 5)
+    release = asyncio.create_task(lock.release())
+    assert (await stream.receive()).release
+    await asyncio.wait_for(stream.half_closed.wait(), TIMEOUT)
+    stream.send(grpc.StatusCode.OK)
+    await release
+
+
+async def test_a_lock_is_released_after_the_tasks_of_the_client_were_cancelled(fake: FakeCluster) -> None:
+    lock = fake.client.lock("a", ttl=3600)
+    acquire = asyncio.create_task(lock.acquire())
+    (await grant(fake, 5)).send(pb.LockResponse(token=5, valid_for_ms=2_000_000))
+    assert await acquire
+    for task in fake.client._cluster.tasks._running:
+        task.cancel()
+    assert await lock.wait_lost()
+    await asyncio.gather(lock.release(), expect_release(fake, 5))

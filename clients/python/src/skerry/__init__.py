@@ -11,7 +11,23 @@ implementation. Client runs an AsyncClient on a background thread.
 from skerry._async_client import AsyncClient
 from skerry._atomic import AsyncAtomic, AtomicResult, HeldLock
 from skerry._blocking import Atomic, Client, Lock, Subscription
-from skerry._errors import ErrorCode, SkerryError
+from skerry._errors import (
+    ClientClosedError,
+    DeadlineExceededError,
+    ErrorCode,
+    FailedPreconditionError,
+    InvalidArgumentError,
+    KeyspaceNotFoundError,
+    LockLostError,
+    OverloadedError,
+    PermissionDeniedError,
+    QuotaExceededError,
+    SkerryError,
+    UnauthenticatedError,
+    UnavailableError,
+    UndeterminedError,
+    UnreadableError,
+)
 from skerry._keys import BigInt, Key, KeyPart
 from skerry._lock import AsyncLock
 from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch, RangeDeletion
@@ -29,17 +45,30 @@ __all__ = [
     "Change",
     "ChangeBatch",
     "Client",
+    "ClientClosedError",
     "Counter",
+    "DeadlineExceededError",
     "Entry",
     "ErrorCode",
+    "FailedPreconditionError",
     "HeldLock",
+    "InvalidArgumentError",
     "Key",
     "KeyPart",
+    "KeyspaceNotFoundError",
     "Lock",
+    "LockLostError",
+    "OverloadedError",
+    "PermissionDeniedError",
+    "QuotaExceededError",
     "RangeDeletion",
     "Raw",
     "SkerryError",
     "Subscription",
     "Text",
     "Tls",
+    "UnauthenticatedError",
+    "UnavailableError",
+    "UndeterminedError",
+    "UnreadableError",
 ]

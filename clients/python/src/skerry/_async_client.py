@@ -57,10 +57,10 @@ class AsyncClient:
         self._cluster.tasks.check_loop()
         deadline = now() + limits.LOCK_RELEASE_TIMEOUT
         try:
-            for tenure in self._tenures:
+            for tenure in list(self._tenures):
                 tenure.release()
             for tenure in list(self._tenures):
-                await wait_until(deadline, tenure.task)
+                await wait_until(deadline, tenure.finished)
         finally:
             await self._cluster.close()
 
@@ -186,7 +186,11 @@ class AsyncClient:
         The latest state of each key always arrives, but intermediate states may be skipped. A missing key is
         first delivered as deleted. For a range, one empty list marks the end of the initial state.
         """
-        request = WatchRequest(keyspace=self._cluster.keyspace, keys=list(dict.fromkeys(map(encode_key, keys))))
+        request = WatchRequest(
+            keyspace=self._cluster.keyspace,
+            keys=list(dict.fromkeys(map(encode_key, keys))),
+            heartbeat_ms=limits.HEARTBEAT_MS,
+        )
         has_range = prefix is not None or start is not None or end is not None or full_scan
         if bool(keys) == has_range:
             message = "a watch needs either keys or a range; to watch the whole keyspace, pass full_scan=True"
@@ -218,6 +222,7 @@ class AsyncClient:
             after=after,
             snapshot=snapshot,
             transactions=transactions,
+            heartbeat_ms=limits.HEARTBEAT_MS,
         )
         return AsyncSubscription(self._gateway, Feed(self._gateway, request).read)
 

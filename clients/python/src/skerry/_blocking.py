@@ -4,13 +4,14 @@ import asyncio
 import atexit
 import threading
 import weakref
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
-from typing import Any, Generic, TypeVar
+from collections.abc import AsyncIterator, Iterator, Sequence
+from typing import Generic, TypeVar
 
 from skerry import _limits as limits
 from skerry._arguments import Duration
 from skerry._async_client import AsyncClient
 from skerry._atomic import AtomicBuilder, AtomicResult
+from skerry._background import Background
 from skerry._keys import Key
 from skerry._lock import AsyncLock
 from skerry._runtime import Process
@@ -20,28 +21,9 @@ from skerry._values import Entry
 
 T = TypeVar("T")
 
-_loop: asyncio.AbstractEventLoop | None = None
-_loop_lock = threading.Lock()
+_background = Background()
+_run = _background.run
 _open_clients: set[AsyncClient] = set()
-
-
-def _report_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    # All event loops share gRPC's completion queue. It raises if another loop took an event first, or if an
-    # event belongs to a loop that has been closed. Neither affects a call.
-    is_from_queue = "PollerCompletionQueue" in context["message"]
-    if not (is_from_queue and isinstance(context.get("exception"), (BlockingIOError, RuntimeError))):
-        loop.default_exception_handler(context)
-
-
-def _get_loop() -> asyncio.AbstractEventLoop:
-    global _loop
-    with _loop_lock:
-        if _loop is None:
-            Process.has_used_grpc = True
-            _loop = asyncio.new_event_loop()
-            _loop.set_exception_handler(_report_exception)
-            threading.Thread(target=_loop.run_forever, name="skerry", daemon=True).start()
-        return _loop
 
 
 @atexit.register
@@ -52,40 +34,33 @@ def _close_clients() -> None:
 
 
 def _close(client: AsyncClient) -> None:
-    if _loop is None:
-        # No call has been made. Starting the thread now would prevent a later fork.
+    if _background.loop is None or Process.is_forked:
+        # Either no call has been made, and starting the thread now would prevent a later fork, or the
+        # connections belong to the parent.
         client._cluster.tasks.is_closed = True
-    elif not Process.is_forked:
-        _run(client.close())
+        _open_clients.discard(client)
+    else:
+        _background.clean_up(_close_now(client))
+
+
+async def _close_now(client: AsyncClient) -> None:
+    await client.close()
     _open_clients.discard(client)
 
 
 def _abandon(client: AsyncClient) -> None:
     """Closes a Client that was collected. It may run in any thread, so it must not wait."""
-    if _loop is None or Process.is_forked:
+    if _background.loop is None or Process.is_forked:
         _open_clients.discard(client)
     elif client in _open_clients:
-        asyncio.run_coroutine_threadsafe(_close_after_locks(client), _loop)
+        asyncio.run_coroutine_threadsafe(_close_after_locks(client), _background.loop)
 
 
 async def _close_after_locks(client: AsyncClient) -> None:
     # A program may acquire a lock for the rest of its life, and keep no reference to it.
     if client._tenures:
-        await asyncio.wait([tenure.task for tenure in client._tenures])
-    await client.close()
-    _open_clients.discard(client)
-
-
-def _run(coroutine: Coroutine[Any, Any, T]) -> T:
-    if Process.is_forked:
-        coroutine.close()
-        Process.check()
-    future = asyncio.run_coroutine_threadsafe(coroutine, _loop or _get_loop())
-    try:
-        return future.result()
-    finally:
-        # After a KeyboardInterrupt, the call must not continue in the background.
-        future.cancel()
+        await asyncio.wait([tenure.finished for tenure in client._tenures])
+    await _close_now(client)
 
 
 async def _next_page(pages: AsyncIterator[list[Entry]]) -> list[Entry] | None:
@@ -115,7 +90,7 @@ class Subscription(Generic[T]):
 
     def close(self) -> None:
         """Ends the iteration, also for a thread that is waiting for the next item."""
-        _run(self._subscription.aclose())
+        _background.clean_up(self._subscription.aclose())
 
     def __iter__(self) -> "Subscription[T]":
         return self
@@ -155,15 +130,14 @@ class Lock:
     def acquire(self, *, wait: bool = True) -> bool:
         """Waits for the lock. Without `wait`, it returns false if another caller holds the lock."""
         try:
-            return _run(self._lock.acquire(wait=wait))
+            return _run(self._lock._acquire(wait, threading.current_thread()))
         except (KeyboardInterrupt, SystemExit):
-            # The lock may have been acquired just before the interruption.
-            self.release()
+            _run(self._lock._undo_acquire(threading.current_thread()))
             raise
 
     def release(self) -> None:
         """Releases the lock if it is held. If no store responds, the lock expires after its TTL."""
-        _run(self._lock.release())
+        _background.clean_up(self._lock._release(threading.current_thread()))
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits until the lock is lost or released. Returns false if `timeout` seconds pass first."""
@@ -174,7 +148,7 @@ class Lock:
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        _run(self._lock.__aexit__(error_type))
+        _background.clean_up(self._lock.__aexit__(error_type))
 
 
 class Client:

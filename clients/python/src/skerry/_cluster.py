@@ -7,7 +7,7 @@ from skerry._errors import SkerryError, closed_error
 from skerry._placement import Placement
 from skerry._proto import kv_pb2
 from skerry._routes import Routes
-from skerry._runtime import Tasks, now, shared_result, wait_until
+from skerry._runtime import Process, Tasks, now, shared_result, wait_until
 from skerry._store import Store
 from skerry._transport import Transport
 
@@ -33,6 +33,7 @@ class Cluster:
         """Connects unless the client is connected. Raises if it cannot be used."""
         self.tasks.check_loop()
         while not self.is_open:
+            Process.check_threads()
             if self.tasks.is_closed:
                 raise closed_error()
             if self._is_dropped:
@@ -99,4 +100,5 @@ class Cluster:
         for store in self.stores.values():
             store.retire()
             await store.channel.close(None)
+            await store.liveness.close()
         await self.placement.close()

@@ -1,7 +1,7 @@
-"""The error type of the client."""
+"""The error types of the client."""
 
 from collections.abc import Mapping
-from typing import Literal
+from typing import Any, Literal
 
 ErrorCode = Literal[
     "ABORTED",
@@ -33,7 +33,18 @@ ErrorCode = Literal[
 
 
 class SkerryError(Exception):
-    """A failed call. The codes are those of the JavaScript client."""
+    """A failed call. The codes are those of the JavaScript client, and the common ones have subclasses."""
+
+    def __new__(cls, *args: Any, **options: Any) -> "SkerryError":
+        # Like OSError, the constructor chooses the subclass.
+        if cls is not SkerryError:
+            return super().__new__(cls, *args)
+        chosen = _CLASSES.get(args[0] if args else options.get("code", ""), SkerryError)
+        if options.get("may_be_applied"):
+            chosen = UndeterminedError
+        elif (options.get("details") or {}).get("reason") == "LOCK_LOST":
+            chosen = LockLostError
+        return super().__new__(chosen, *args)
 
     def __init__(
         self,
@@ -60,6 +71,76 @@ class SkerryError(Exception):
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
+
+
+class InvalidArgumentError(SkerryError):
+    """The call can never succeed."""
+
+
+class FailedPreconditionError(SkerryError):
+    """The state of the data, the cluster or this process does not allow the call."""
+
+
+class DeadlineExceededError(SkerryError):
+    """The call timed out, and had no effect."""
+
+
+class UndeterminedError(SkerryError):
+    """The write may have been applied, or may still be. Every error with `may_be_applied` has this class."""
+
+
+class UnavailableError(SkerryError):
+    """No placement member or store could serve the call."""
+
+
+class OverloadedError(SkerryError):
+    """A store or this client has reached a limit."""
+
+
+class QuotaExceededError(SkerryError):
+    """The keyspace has reached its storage quota."""
+
+
+class KeyspaceNotFoundError(SkerryError):
+    """The keyspace does not exist."""
+
+
+class UnauthenticatedError(SkerryError):
+    """The cluster requires a valid token or certificate."""
+
+
+class PermissionDeniedError(SkerryError):
+    """The user lacks the grant that the message names."""
+
+
+class ClientClosedError(SkerryError):
+    """The client was closed."""
+
+
+class UnreadableError(SkerryError):
+    """A key or value cannot be decoded."""
+
+
+class LockLostError(SkerryError):
+    """A lock has expired or may have, so another client may hold it."""
+
+
+_CLASSES: Mapping[str, type[SkerryError]] = {
+    "INVALID_ARGUMENT": InvalidArgumentError,
+    "FAILED_PRECONDITION": FailedPreconditionError,
+    "DEADLINE_EXCEEDED": DeadlineExceededError,
+    "UNDETERMINED": UndeterminedError,
+    "PLACEMENT_UNAVAILABLE": UnavailableError,
+    "STORE_UNAVAILABLE": UnavailableError,
+    "SERVER_BUSY": OverloadedError,
+    "CLIENT_OVERLOADED": OverloadedError,
+    "QUOTA_EXCEEDED": QuotaExceededError,
+    "KEYSPACE_NOT_FOUND": KeyspaceNotFoundError,
+    "UNAUTHENTICATED": UnauthenticatedError,
+    "PERMISSION_DENIED": PermissionDeniedError,
+    "CLIENT_CLOSED": ClientClosedError,
+    "UNREADABLE": UnreadableError,
+}
 
 
 def invalid_argument(field: str, reason: str, message: str) -> SkerryError:

@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import AsyncGenerator
+from contextlib import closing
 from typing import TypeVar, cast
 
 import grpc
@@ -10,12 +11,15 @@ from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 
 from skerry._cluster import Cluster
-from skerry._errors import ErrorCode, SkerryError, final_error, timeout_error
-from skerry._runtime import back_off, now
+from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
+from skerry._liveness import GuardedCall
+from skerry._proto.gateway_pb2 import ChangesResponse, WatchResponse
+from skerry._runtime import back_off, logger, now
 from skerry._store import Store
 from skerry._transport import serialize
 
 Response = TypeVar("Response", bound=Message)
+StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse)
 SERVICE = "/skerry.gateway.v1.Gateway/"
 
 
@@ -24,6 +28,11 @@ class Gateway:
         self.cluster = cluster
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)
+
+    @property
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """With the id of the cluster, a store of another one rejects the call."""
+        return (*self.cluster.transport.metadata, ("skerry-cluster-id", str(self.cluster.placement.cluster_id)))
 
     def leave(self, store: Store) -> None:
         if self._current() is store:
@@ -64,7 +73,8 @@ class Gateway:
             try:
                 store = await failover.find_store(deadline)
                 call = store.channel.unary_unary(SERVICE + method, serialize, bytes)
-                return await call(request, timeout=deadline - now(), metadata=self.cluster.transport.metadata)
+                with closing(GuardedCall(store.liveness, is_long=False)) as guard:
+                    return await guard.wait(call(request, timeout=deadline - now(), metadata=self.metadata), is_write)
             except (grpc.aio.AioRpcError, SkerryError) as cause:
                 error = to_error(cause, is_write)
             may_be_applied |= error.may_be_applied
@@ -73,16 +83,17 @@ class Gateway:
         raise timeout_error(failover.last_error, may_be_applied)
 
     async def read_stream(
-        self, store: Store, method: str, request: Message, response_type: type[Response]
-    ) -> AsyncGenerator[Response, None]:
-        """Yields the responses of a stream that only ends with an error."""
-        call = store.channel.unary_stream(SERVICE + method, serialize, bytes)
-        stream = call(request, metadata=self.cluster.transport.metadata)
-        try:
-            while isinstance(response := await stream.read(), bytes):
-                yield response_type.FromString(response)
-        finally:
-            stream.cancel()
+        self, store: Store, method: str, request: Message, response_type: type[StreamResponse]
+    ) -> AsyncGenerator[StreamResponse, None]:
+        """Yields the responses, but not the heartbeats, of a stream that only ends with an error."""
+        with closing(GuardedCall(store.liveness, is_long=True)) as guard:
+            stream = store.channel.unary_stream(SERVICE + method, serialize, bytes)(request, metadata=self.metadata)
+            try:
+                while isinstance(encoded := await guard.wait(stream.read()), bytes):
+                    if not (response := response_type.FromString(encoded)).heartbeat:
+                        yield response
+            finally:
+                stream.cancel()
         raise SkerryError("STORE_UNAVAILABLE", f"the store at {store.address} closed the stream", retryable=True)
 
 
@@ -95,6 +106,7 @@ class Failover:
         self._store: Store | None = None
         self._backoffs = 0
         self._outdated: set[int] = set()
+        self._full: set[int] = set()
 
     async def find_store(self, deadline: float) -> Store:
         self._store = None
@@ -103,6 +115,7 @@ class Failover:
 
     def succeeded(self) -> None:
         self._backoffs = 0
+        self._full.clear()
 
     async def recover(self, error: SkerryError, deadline: float) -> bool:
         """Moves on to the next store and backs off. Returns false if the error is final."""
@@ -112,8 +125,15 @@ class Failover:
             self._outdated.add(self._store.id)
             if self._outdated >= {one.id for one in self._gateway.cluster.stores.values() if one.problem is None}:
                 return False
+        elif error.code == "CLIENT_OVERLOADED" and error.details.get("limit") == "streams" and self._store is not None:
+            if self._store.id in self._full:
+                return False
+            self._full.add(self._store.id)
+            self._gateway.leave(self._store)
+            return True
         elif not (error.retryable or error.may_be_applied) or error.reason == "LOCK_HELD":
             return False
+        logger.debug("retrying at another store after this failure: %s", error)
         retry_after = float(error.details.get("retry_after_ms", 0)) / 1000
         if self._store is not None:
             self._gateway.leave(self._store)
@@ -146,4 +166,12 @@ def to_error(cause: grpc.aio.AioRpcError | SkerryError, is_write: bool = False) 
     if cause.code() == grpc.StatusCode.UNIMPLEMENTED:
         message = "the stores do not have the Gateway service, which this call needs: upgrade the cluster"
         return SkerryError("FAILED_PRECONDITION", message, details={"reason": "NO_GATEWAY"})
+    # Stores of release 0.3.0 give these rejections no ErrorInfo. They have not run the call.
+    if message.startswith(
+        ("Received message larger than max", "Error deserializing request: the request has too many")
+    ):
+        return invalid_argument("request", "BATCH_TOO_LARGE", f"{message}: divide the request into several")
+    if cause.code() == grpc.StatusCode.RESOURCE_EXHAUSTED:
+        uncertain = is_write and not message.startswith("too many large requests")
+        return SkerryError("SERVER_BUSY", message, may_be_applied=uncertain, retryable=not uncertain)
     return SkerryError("STORE_UNAVAILABLE", message, may_be_applied=is_write, retryable=not is_write)

@@ -3,7 +3,10 @@
 # The limits of the stores.
 KEY_BYTES_MAX = 4 * 1024
 VALUE_BYTES_MAX = 8 * 1024 * 1024
-MESSAGE_BYTES_MAX = 64 * 1024 * 1024
+MESSAGE_BYTES_MAX = 96 * 1024 * 1024
+# The watches, feeds and locks at one store. A connection has 10,000 streams, and the others are left for
+# short calls and for locks that move.
+LONG_STREAMS_MAX = 9900
 TOKEN_BYTES_MAX = 256
 BIGINT_BYTES_MAX = 127
 TTL_MAX = 100 * 366 * 24 * 3600.0
@@ -35,9 +38,17 @@ TICK = 0.025
 # How long an operation waits at a store before it is retried at the shard's new leader.
 STRANDED_AFTER = 0.25
 
-# A server that does not acknowledge a ping in time is frozen or unreachable.
+HEARTBEAT_MS = 1000
+# A store that has been silent for longer than a heartbeat is probed, first on its connection and then on a
+# second one. It is frozen or unreachable if it responds to neither probe.
+SILENCE_MAX = 1.25
+PROBE_TIMEOUT = 0.5
+SECOND_PROBE_TIMEOUT = 2.25
+# Pings detect a connection that has died alone. It may go without any progress for KEEPALIVE_TIMEOUT. The
+# acknowledgement of a ping can take much longer, because it waits behind large messages on a slow link.
 PING_INTERVAL = 1.0
-PING_TIMEOUT = 2.0
+KEEPALIVE_TIMEOUT = 8.0
+PING_TIMEOUT = 60.0
 CONNECT_TIMEOUT = 3.0
 RECONNECT_FIRST = 0.25
 RECONNECT_MAX = 2.0

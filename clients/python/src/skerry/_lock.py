@@ -6,6 +6,7 @@ which its request was sent. Within that time, the client can resume the lock at 
 
 import asyncio
 import math
+import weakref
 from contextlib import closing, suppress
 from typing import TypeAlias
 
@@ -16,9 +17,10 @@ from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds, to_wait
 from skerry._errors import SkerryError, closed_error, invalid_argument
 from skerry._gateway import SERVICE, Failover, Gateway, to_error
-from skerry._keys import Key, encode_key
+from skerry._keys import Key, decode_key, encode_key
+from skerry._liveness import GuardedCall
 from skerry._proto.gateway_pb2 import AcquireLock, LockRequest, LockResponse
-from skerry._runtime import Process, now, shared_result, wait_until
+from skerry._runtime import Process, logger, now, shared_result, wait_until
 from skerry._store import Store
 
 _Call: TypeAlias = "grpc.aio.StreamStreamCall[Message, LockResponse]"
@@ -31,25 +33,30 @@ def _lost_error(cause: str) -> SkerryError:
 class _Stream:
     """A lock stream that is always being read, so that its end is noticed at once."""
 
-    def __init__(self, gateway: Gateway, store: Store) -> None:
+    def __init__(self, gateway: Gateway, store: Store, is_resuming: bool) -> None:
         self._address = store.address
+        self._guard = GuardedCall(store.liveness, is_long=True, is_urgent=is_resuming)
         self._call: _Call = store.channel.stream_stream(
             SERVICE + "Lock", LockRequest.SerializeToString, LockResponse.FromString
-        )(metadata=gateway.cluster.transport.metadata)
+        )(metadata=gateway.metadata)
         self._responses: asyncio.Queue[LockResponse] = asyncio.Queue()
         self._tasks = gateway.cluster.tasks
         self.ended = self._tasks.spawn(self._read())
 
     async def _read(self) -> None:
         try:
-            while isinstance(response := await self._call.read(), LockResponse):
-                self._responses.put_nowait(response)
+            while isinstance(response := await self._guard.wait(self._call.read()), LockResponse):
+                if not response.heartbeat:
+                    self._responses.put_nowait(response)
         except grpc.aio.AioRpcError as cause:
             raise to_error(cause) from None
 
     async def _exchange(self, request: LockRequest) -> LockResponse:
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # The reader reports why it ended.
             await self._call.write(request)
+            if request.release:
+                # Otherwise the stream would end with a reset, and a store limits those of a connection.
+                await self._call.done_writing()
         return await self._responses.get()
 
     async def send(self, request: LockRequest, deadline: float, *interruptions: asyncio.Future[None]) -> LockResponse:
@@ -79,6 +86,7 @@ class _Stream:
     def close(self) -> None:
         self.ended.cancel()
         self._call.cancel()
+        self._guard.close()
 
 
 class Tenure:
@@ -89,6 +97,9 @@ class Tenure:
         self.token = 0
         self.failover = Failover(gateway)
         self.acquired: asyncio.Future[None] = loop.create_future()
+        self.finished: asyncio.Future[None] = loop.create_future()
+        """Done when nothing is left to confirm or to release."""
+        self._awaits_release = False
         self._released: asyncio.Future[None] = loop.create_future()
         self._gateway = gateway
         self._request = request
@@ -97,7 +108,28 @@ class Tenure:
         self._unconfirmed_token = 0
         self.task = gateway.cluster.tasks.spawn(self._run())
         tenures.add(self)
-        self.task.add_done_callback(lambda _: tenures.discard(self))
+        self.task.add_done_callback(self._on_task_done)
+        self.finished.add_done_callback(lambda _: tenures.discard(self))
+
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        self._is_over = True
+        # A program that shuts down cancels all tasks, including this one. The holder may still be working, so
+        # the lock stays until the holder releases it or it expires.
+        self._awaits_release = task.cancelled() and bool(self.token or self._unconfirmed_token)
+        if not self._awaits_release:
+            self.finished.set_result(None)
+        elif self._released.done():
+            self._release_after_cancellation()
+        if not task.cancelled() and task.exception() and self.token and not self._released.done():
+            logger.warning("lost the lock %r: %s", decode_key(self._request.name), task.exception())
+
+    def _release_after_cancellation(self) -> None:
+        self._awaits_release, tasks = False, self._gateway.cluster.tasks
+        if tasks.is_closed:
+            self.finished.set_result(None)
+        else:
+            release = tasks.spawn(self._release_on_new_stream(self.token or self._unconfirmed_token))
+            release.add_done_callback(lambda _: self.finished.set_result(None))
 
     def is_held(self) -> bool:
         """Any thread may call it. Once it has found the lock expired, no later confirmation revives it."""
@@ -109,6 +141,8 @@ class Tenure:
         if not self._released.done():
             self._released.set_result(None)
             self._valid_until = min(self._valid_until, now() + limits.LOCK_RELEASE_TIMEOUT)
+            if self._awaits_release:
+                self._release_after_cancellation()
 
     async def _run(self) -> None:
         try:
@@ -123,18 +157,21 @@ class Tenure:
                     can_restart = error.reason == "LOCK_LOST" and not self.acquired.done()
                     if not can_restart and not await self.failover.recover(error, self._valid_until):
                         raise
-                await self._release_unconfirmed()
+                # The store may have sent a confirmation that never arrived. The lock would then expire.
+                await self._release_on_new_stream(self._unconfirmed_token)
+                self._unconfirmed_token = 0
         finally:
             self._is_over = True
 
-    async def _release_unconfirmed(self) -> None:
-        """The store may have sent a confirmation that never arrived. It then leaves the lock to expire."""
+    async def _release_on_new_stream(self, token: int) -> None:
         request = LockRequest(acquire=self._request)
-        request.acquire.resume_token, self._unconfirmed_token = self._unconfirmed_token, 0
+        request.acquire.resume_token = token
         deadline = now() + limits.LOCK_RELEASE_TIMEOUT
-        while request.acquire.resume_token and now() < deadline:
+        while token and now() < deadline:
             try:
-                with closing(_Stream(self._gateway, await self.failover.find_store(deadline))) as stream:
+                with closing(
+                    _Stream(self._gateway, await self.failover.find_store(deadline), is_resuming=True)
+                ) as stream:
                     await stream.send(request, deadline)
                     await stream.release(deadline)
                 return
@@ -146,7 +183,7 @@ class Tenure:
     async def _hold_at(self, store: Store) -> None:
         """Acquires or resumes the lock, and returns once it is released."""
         interval = self._request.ttl_ms / 1000 * limits.LOCK_CONFIRM_SHARE
-        stream, token = _Stream(self._gateway, store), 0
+        stream, token = _Stream(self._gateway, store, is_resuming=self.acquired.done()), 0
         try:
             # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
             interruptions = [] if self.acquired.done() else [self._released]
@@ -181,7 +218,8 @@ class Tenure:
 class AsyncLock:
     """A lock that is shared with the clients of all languages. `async with` acquires and releases it.
 
-    It is not reentrant, and one object serves one holder at a time.
+    It is not reentrant, and one object serves one holder at a time. A release() that follows a failed
+    acquire() of the same task, as in a `finally` clause, leaves the lock to its holder.
     """
 
     def __init__(
@@ -198,6 +236,9 @@ class AsyncLock:
         self._timeout = math.inf if timeout is None else to_seconds(timeout, "timeout")
         self._tenure: Tenure | None = None
         self._is_in_use = False
+        # A caller is a task, or a thread of the blocking client.
+        self._owner: object = None
+        self._failed_callers: weakref.WeakSet[object] = weakref.WeakSet()
 
     @property
     def token(self) -> int:
@@ -216,20 +257,31 @@ class AsyncLock:
 
         It raises DEADLINE_EXCEEDED after the lock's timeout.
         """
+        return await self._acquire(wait, asyncio.current_task())
+
+    async def _acquire(self, wait: bool, caller: object) -> bool:
+        if not (self._is_in_use and caller is self._owner):
+            self._failed_callers.add(caller)
         if self._is_in_use:
             message = "this lock object is in use: release it first, or call lock() once for each holder"
             raise invalid_argument("lock", "ALREADY_ACQUIRED", message)
         cluster = self._gateway.cluster
         deadline = now() + (cluster.timeout if self._timeout == math.inf and not wait else self._timeout)
         request = AcquireLock(
-            keyspace=cluster.keyspace, name=self._encoded_name, ttl_ms=round(self._ttl * 1000), no_wait=not wait
+            keyspace=cluster.keyspace,
+            name=self._encoded_name,
+            ttl_ms=round(self._ttl * 1000),
+            no_wait=not wait,
+            will_confirm=True,
+            heartbeat_ms=limits.HEARTBEAT_MS,
         )
-        self._is_in_use, self._tenure = True, None
+        self._is_in_use, self._tenure, self._owner = True, None, caller
         try:
             await cluster.open(min(deadline, now() + cluster.timeout))
             tenure = self._tenure = Tenure(self._gateway, request, self._tenures)
             await wait_until(deadline, tenure.acquired, tenure.task)
             if tenure.acquired.done():
+                self._failed_callers.discard(caller)
                 return True
             if tenure.task.done():
                 shared_result(tenure.task)
@@ -247,11 +299,24 @@ class AsyncLock:
 
     async def release(self) -> None:
         """Releases the lock if it is held. If no store responds, the lock expires after its TTL."""
+        await self._release(asyncio.current_task())
+
+    async def _undo_acquire(self, caller: object) -> None:
+        """Follows an acquire() that was interrupted, possibly just after it had succeeded."""
+        if caller is self._owner:
+            await self._release(None)
+        self._failed_callers.add(caller)
+
+    async def _release(self, caller: object) -> None:
         self._gateway.cluster.tasks.check_loop()
+        if caller in self._failed_callers:
+            self._failed_callers.remove(caller)
+            if caller is not self._owner:
+                return
         self._is_in_use = False
         if self._tenure is not None:
             self._tenure.release()
-            await wait_until(now() + limits.LOCK_RELEASE_TIMEOUT, self._tenure.task)
+            await wait_until(now() + limits.LOCK_RELEASE_TIMEOUT, self._tenure.finished)
 
     async def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits until the lock is lost or released. Returns false if `timeout` seconds pass first."""
@@ -267,6 +332,6 @@ class AsyncLock:
 
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         was_lost = self._is_in_use and not self.held
-        await self.release()
+        await self._release(None)
         if was_lost and error_type is None:
             raise _lost_error("another client may have held it before the block ended")

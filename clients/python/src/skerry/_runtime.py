@@ -1,6 +1,7 @@
 """The clock, the background tasks of a client, and its ties to one process and one event loop."""
 
 import asyncio
+import logging
 import os
 import random
 import sys
@@ -13,6 +14,9 @@ from skerry._errors import SkerryError, closed_error
 from skerry._limits import BACKOFF_FIRST, BACKOFF_MAX
 
 T = TypeVar("T")
+
+logger = logging.getLogger("skerry")
+logger.addHandler(logging.NullHandler())
 
 # Locks and sessions expire while this machine is suspended, so the clock must count that time.
 if sys.platform == "linux":
@@ -37,6 +41,17 @@ class Process:
                 "connect only after the fork, or use multiprocessing.get_context('spawn')"
             )
             raise SkerryError("FAILED_PRECONDITION", message, details={"reason": "FORKED"})
+
+    @classmethod
+    def check_threads(cls) -> None:
+        """As a greenlet, the thread in which gRPC waits for events would block the whole process."""
+        monkey = sys.modules.get("gevent.monkey")
+        if not cls.has_used_grpc and monkey is not None and monkey.is_module_patched("threading"):
+            message = (
+                "gevent has replaced the threads of this process, and gRPC needs real ones: use workers without "
+                "monkey-patching, such as gunicorn's --worker-class gthread or Celery's --pool threads"
+            )
+            raise SkerryError("FAILED_PRECONDITION", message, details={"reason": "GEVENT"})
 
 
 if sys.platform != "win32":

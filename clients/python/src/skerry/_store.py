@@ -8,10 +8,11 @@ import grpc
 from google.protobuf.message import Message
 
 from skerry import _limits as limits
+from skerry._liveness import Liveness
 from skerry._proto.kv_pb2 import BatchOp, BatchRequest, BatchResponse, BatchResult, WriteCommand
 from skerry._retry import Failure
 from skerry._routes import Shard
-from skerry._runtime import Tasks, now, wait_until
+from skerry._runtime import Tasks, logger, now, wait_until
 from skerry._transport import Transport
 
 _WIRE_VERSION = 2
@@ -54,7 +55,7 @@ class Store:
         self._metadata = transport.metadata
         self._tasks = tasks
         self._loop = asyncio.get_running_loop()
-        self._task: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[str] | None = None
         self._is_closed = False
         self._reconnect_at = 0.0
         self._opened: asyncio.Future[None] = self._loop.create_future()
@@ -66,18 +67,30 @@ class Store:
         self._has_unsent = asyncio.Event()
         self._waiters: deque[tuple[asyncio.Future[bool], int]] = deque()
         self._is_ticking = False
+        self._is_silent = False
+        self.liveness = Liveness(address, self.channel, transport, tasks, self._is_waiting, self._leave_silent_store)
+
+    def _is_waiting(self) -> bool:
+        return self._is_ticking or (self._task is not None and not self.is_connected)
+
+    def _leave_silent_store(self) -> None:
+        if self._task is not None:
+            self._is_silent = True
+            self._task.cancel()
 
     def connect(self) -> None:
         """Opens the stream in the background, unless it is open or has just failed."""
         if self._task is None and not self._is_closed and now() >= self._reconnect_at:
             self._opened = self._loop.create_future()
             self._task = self._tasks.spawn(self._run())
+            self._task.add_done_callback(self._end_stream)
+            self.liveness.watch()
 
     async def wait_for_connection(self, deadline: float) -> bool:
         self.connect()
         if self._task is not None:
             await wait_until(deadline, self._opened, self._task)
-        return self.is_connected
+        return self.is_connected and self._task is not None and not self._task.done()
 
     def is_full(self) -> bool:
         return (
@@ -112,32 +125,46 @@ class Store:
         self._unsent.append(self._last_id)
         if not self._is_ticking:
             self._schedule_tick()
+            self.liveness.watch()
         return future
 
-    async def _run(self) -> None:
+    async def _run(self) -> str:
+        """Returns why the stream has ended."""
         stream: _Stream = self.channel.stream_stream(
             "/skerry.v1.Kv/Batch", BatchRequest.SerializeToString, BatchResponse.FromString
         )(metadata=self._metadata)
         writer = asyncio.create_task(self._write(stream))
-        problem = "the client closed the connection"
         try:
-            problem = await self._read(stream)
+            return await self._read(stream)
         except grpc.aio.AioRpcError as error:
-            problem = error.details() or error.code().name
+            return error.details() or error.code().name
         finally:
             writer.cancel()
             stream.cancel()
-            # A connection that was working is reopened at once, because the store may still be running.
-            self._reconnect_at = 0 if self.is_connected else now() + limits.RECONNECT_FIRST
-            self._task = None
-            self._disconnect(problem)
+
+    def _end_stream(self, task: asyncio.Task[str]) -> None:
+        problem = "it has stopped responding" if self._is_silent else "the client closed the connection"
+        if not task.cancelled():
+            problem = repr(task.exception()) if task.exception() else task.result()
+        if self.problem is None and (self._is_silent or not task.cancelled()):
+            logger.warning("no connection to the store at %s: %s", self.address, problem)
+        # A connection that was working is reopened at once, because the store may still be running.
+        self._reconnect_at = 0 if self.is_connected else now() + limits.RECONNECT_FIRST
+        self._task, self._is_silent = None, False
+        self._disconnect(problem)
 
     async def _read(self, stream: _Stream) -> str:
         attempts = self._attempts
         while isinstance(response := await stream.read(), BatchResponse):
+            self.liveness.heard_at = now()
             if not self.is_connected:
+                # The Gateway service of release 0.3.0 does not check the cluster, so it relies on this.
+                if any(result.error.HasField("cluster_mismatch") for result in response.results):
+                    return "the address belongs to a store of another cluster"
                 if response.wire_version not in (0, _WIRE_VERSION):
                     return f"it uses the unsupported wire version {response.wire_version}"
+                if self.problem is not None:
+                    logger.info("reconnected to the store at %s", self.address)
                 self.is_connected, self.problem = True, None
                 self._opened.set_result(None)
             for result in response.results:

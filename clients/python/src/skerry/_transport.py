@@ -33,7 +33,7 @@ class Tls:
 _OPTIONS: dict[str, int | str] = {
     "grpc.max_receive_message_length": limits.MESSAGE_BYTES_MAX,
     "grpc.keepalive_time_ms": int(limits.PING_INTERVAL * 1000),
-    "grpc.keepalive_timeout_ms": int(limits.PING_TIMEOUT * 1000),
+    "grpc.keepalive_timeout_ms": int(limits.KEEPALIVE_TIMEOUT * 1000),
     "grpc.http2.ping_timeout_ms": int(limits.PING_TIMEOUT * 1000),
     "grpc.http2.max_pings_without_data": 0,
     # Despite its name, this is the timeout of an attempt to connect.

@@ -14,7 +14,9 @@ _BYTES, _JSON, _TEXT, _COUNTER = 0, 1, 2, 4
 _ROW = struct.Struct(">xBQ")
 _EXPIRING_ROW = struct.Struct(">xBQQ")
 _INT64 = struct.Struct(">q")
-_UNDECODED = object()
+# Unlike a plain object, this stays the same in a copy or a pickle of an entry. No value decodes to it.
+_UNDECODED: Any = Ellipsis
+_CONTAINERS = (dict, list, tuple)
 _encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
@@ -139,7 +141,20 @@ def _encode(value: object) -> tuple[bytes, int]:
     if value is None:
         raise invalid_argument("value", "VALUE_MISSING", "None cannot be stored: call delete() to remove an entry")
     # JavaScript strings can contain unpaired surrogates, which become JSON escapes here too.
-    return _encode_json(value).encode(errors="backslashreplace"), _JSON
+    data = _encode_json(value).encode(errors="backslashreplace")
+    _check_keys(value)
+    return data, _JSON
+
+
+def _check_keys(value: object) -> None:
+    """JSON would turn the key 1 into "1", which can also overwrite another item. `value` has no cycle."""
+    unvisited = [value] if isinstance(value, _CONTAINERS) else []
+    while unvisited:
+        container = unvisited.pop()
+        if isinstance(container, dict) and not all(isinstance(key, str) for key in container):
+            raise invalid_argument("value", "CODEC", "JSON would change a dict key that is not a str: convert it first")
+        items = container.values() if isinstance(container, dict) else container
+        unvisited += [item for item in items if isinstance(item, _CONTAINERS)]
 
 
 def decode_value(data: bytes, tag: int) -> object:

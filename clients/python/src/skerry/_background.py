@@ -1,0 +1,86 @@
+"""The background thread of the blocking client, and the callers that must not wait for it."""
+
+import asyncio
+import gc
+import sys
+import threading
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+from skerry._errors import SkerryError
+from skerry._runtime import Process, logger
+
+T = TypeVar("T")
+
+
+class Background:
+    def __init__(self) -> None:
+        self.loop: asyncio.AbstractEventLoop | None = None
+        # A finalizer may make a call in a thread that holds this lock.
+        self._lock = threading.RLock()
+        self._thread_id: int | None = None
+        self._collecting_thread_id: int | None = None
+        # Finalizers can run after Python has cleared the globals of this module.
+        self._is_finalizing = sys.is_finalizing
+        self._get_thread_id = threading.get_ident
+
+    def _start(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if self.loop is None:
+                Process.check_threads()
+                Process.has_used_grpc = True
+                loop = asyncio.new_event_loop()
+                loop.set_exception_handler(_report_exception)
+                thread = threading.Thread(target=loop.run_forever, name="skerry", daemon=True)
+                thread.start()
+                gc.callbacks.append(self._note_collection)
+                self._thread_id, self.loop = thread.ident, loop
+            return self.loop
+
+    def _note_collection(self, phase: str, _: object) -> None:
+        self._collecting_thread_id = self._get_thread_id() if phase == "start" else None
+
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        try:
+            Process.check()
+            if self._is_finalizing():
+                raise SkerryError("CLIENT_CLOSED", "the client was closed, because the interpreter is exiting")
+            if self._get_thread_id() == self._thread_id:
+                message = "a finalizer or log handler in the client's own thread can close things, but not make calls"
+                raise SkerryError("FAILED_PRECONDITION", message, details={"reason": "REENTRANT_CALL"})
+            loop = self.loop or self._start()
+        except SkerryError:
+            coroutine.close()
+            raise
+        future = asyncio.run_coroutine_threadsafe(coroutine, loop)
+        try:
+            return future.result()
+        finally:
+            # After a KeyboardInterrupt, the call must not continue in the background.
+            future.cancel()
+
+    def clean_up(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Closes or releases something. Finalizers do that too, and must not wait."""
+        if self._is_finalizing():
+            # The thread no longer runs, and an exit handler has closed all clients.
+            coroutine.close()
+        elif self._get_thread_id() in (self._thread_id, self._collecting_thread_id) and not Process.is_forked:
+            # The collector may have interrupted code that holds a lock which the background thread needs.
+            asyncio.run_coroutine_threadsafe(_log_failure(coroutine), self.loop or self._start())
+        else:
+            self.run(coroutine)
+
+
+async def _log_failure(coroutine: Coroutine[Any, Any, None]) -> None:
+    try:
+        await coroutine
+    except SkerryError as error:
+        logger.warning("a finalizer could not clean up: %s", error)
+
+
+def _report_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    # All event loops share gRPC's completion queue. It raises if another loop took an event first, or if an
+    # event belongs to a loop that has been closed. Neither affects a call.
+    is_from_queue = "PollerCompletionQueue" in context["message"]
+    if not (is_from_queue and isinstance(context.get("exception"), (BlockingIOError, RuntimeError))):
+        loop.default_exception_handler(context)
