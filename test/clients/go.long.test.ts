@@ -60,7 +60,9 @@ function storeActions(cluster: LocalCluster): Actions {
   };
 }
 
-t.test('the unit tests of the Go client pass', options, (t) => runGoTests(t, ['-skip=^(Test(Secure)?Cluster|Example)']));
+t.test('the unit tests of the Go client pass', options, (t) =>
+  runGoTests(t, ['-skip=^(Test(Secure)?Cluster|Example)']),
+);
 
 t.test('the Go client works with a cluster of three stores', options, async (t) => {
   const cluster = await clusterFor(t);
