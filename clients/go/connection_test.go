@@ -100,7 +100,7 @@ func TestOverloadIsRetriedAndExcessiveSizeIsNot(t *testing.T) {
 	client := cluster.connect(Config{})
 	for _, tooLarge := range []error{
 		status.Error(codes.ResourceExhausted, "Received message larger than max (2 vs 1)"),
-		status.Error(codes.Internal, "Error deserializing request: the request has too many elements"),
+		status.Error(codes.Internal, "Error deserializing request"),
 	} {
 		result := startCommit(t.Context(), client.Atomic().Delete("a"))
 		receive(t, cluster.calls).end <- status.Error(codes.ResourceExhausted, "too many large requests: try again")

@@ -55,7 +55,7 @@ func gatewayError(err error) *Error {
 		return &Error{Code: ErrServerBusy, Message: s.Message(), Retryable: true, MayBeApplied: !wasRejected}
 	case codes.Internal:
 		// A store of release 0.3.0 cannot decode a write of more than about 16,000 keys.
-		if strings.HasPrefix(s.Message(), "Error deserializing request: the request has too many elements") {
+		if strings.HasPrefix(s.Message(), "Error deserializing request") {
 			return invalidArgument("request", "BATCH_TOO_LARGE", "%s: divide it, or upgrade the cluster", s.Message())
 		}
 	case codes.Unauthenticated:

@@ -229,7 +229,7 @@ async def test_a_congested_connection_is_kept_while_the_store_responds_on_anothe
         (grpc.StatusCode.RESOURCE_EXHAUSTED, "Received message larger than max (2 vs 1)", "INVALID_ARGUMENT"),
         (
             grpc.StatusCode.INTERNAL,
-            "Error deserializing request: the request has too many elements",
+            "Error deserializing request",
             "INVALID_ARGUMENT",
         ),
     ],

@@ -167,9 +167,7 @@ def to_error(cause: grpc.aio.AioRpcError | SkerryError, is_write: bool = False) 
         message = "the stores do not have the Gateway service, which this call needs: upgrade the cluster"
         return SkerryError("FAILED_PRECONDITION", message, details={"reason": "NO_GATEWAY"})
     # Stores of release 0.3.0 give these rejections no ErrorInfo. They have not run the call.
-    if message.startswith(
-        ("Received message larger than max", "Error deserializing request: the request has too many")
-    ):
+    if message.startswith(("Received message larger than max", "Error deserializing request")):
         return invalid_argument("request", "BATCH_TOO_LARGE", f"{message}: divide the request into several")
     if cause.code() == grpc.StatusCode.RESOURCE_EXHAUSTED:
         uncertain = is_write and not message.startswith("too many large requests")
