@@ -152,7 +152,7 @@ export const unfinishedBytesMax: number = 256 * 1024 * 1024;
 export const metricsConnectionsMax = 256;
 /** The timeout for a TLS handshake, the request headers or a complete request on an HTTP port. */
 export const httpRequestMsMax = 5_000;
-/** How long a response of the dashboard or the metrics port may make no progress. */
+/** How long an HTTP/1.1 response may make no progress. An idle watch of Deno KV sends keepalives sooner. */
 export const httpStalledMsMax = 60_000;
 /** The concurrent requests on one HTTP/2 connection. The client queues any further ones. */
 export const httpStreamsMax = 256;

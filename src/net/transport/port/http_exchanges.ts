@@ -14,8 +14,8 @@ import {
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
 import { resetLimits, retireBeforeResetLimit } from './session_watch.js';
-import { peekFirstBytes, SocketServer, type SocketServerOptions } from './socket_server.js';
-import { httpOverSockets } from './http_server.js';
+import { peekFirstBytes, SocketServer } from './socket_server.js';
+import { httpOverSockets, type HttpServerOptions } from './http_server.js';
 
 /** A request and its response, independent of the HTTP version. */
 export interface HttpExchange {
@@ -39,20 +39,24 @@ export interface HttpExchange {
  * @throws AddressInUseError, BindError
  */
 export function startHttpExchanges(
-  { address, tls, logger }: Pick<SocketServerOptions, 'address' | 'tls' | 'logger'>,
+  { address, tls, logger, stalledMsMax }: Pick<HttpServerOptions, 'address' | 'tls' | 'logger' | 'stalledMsMax'>,
   handle: (exchange: HttpExchange) => void,
 ): Promise<SocketServer> {
   const runtime = libraryRuntime();
   const guard = new ConnectionGuard(logger);
-  const http1 = httpOverSockets((request, response) => {
-    const { method = '', url = '', headers, socket } = request;
-    handle({
-      ...{ method, url, headers, socket, body: request, closed: waitForClose(response) },
-      hasResponded: () => response.headersSent,
-      respond: (status, type) => response.writeHead(status, { 'content-type': type }),
-      cut: () => void response.destroy(),
-    });
-  }, guard);
+  const http1 = httpOverSockets(
+    (request, response) => {
+      const { method = '', url = '', headers, socket } = request;
+      handle({
+        ...{ method, url, headers, socket, body: request, closed: waitForClose(response) },
+        hasResponded: () => response.headersSent,
+        respond: (status, type) => response.writeHead(status, { 'content-type': type }),
+        cut: () => void response.destroy(),
+      });
+    },
+    guard,
+    stalledMsMax,
+  );
   const http2 = createHttp2Server({
     ...resetLimits,
     settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: flowControlWindowBytes },

@@ -17,10 +17,8 @@ export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 
 
 /** Serves HTTP, or HTTPS if `tls` is set. @throws AddressInUseError, BindError */
 export function startHttpServer(options: HttpServerOptions): Promise<SocketServer> {
-  const { tls, onRequest, verifiesCertificates = false, stalledMsMax = httpStalledMsMax } = options;
-  const http = httpOverSockets(onRequest, new ConnectionGuard(options.logger));
-  // The request timeouts end with the request, and the keep-alive timeout begins only after the response.
-  http.timeout = stalledMsMax;
+  const { tls, onRequest, verifiesCertificates = false, stalledMsMax } = options;
+  const http = httpOverSockets(onRequest, new ConnectionGuard(options.logger), stalledMsMax);
   return SocketServer.start({
     ...options,
     protocols: ['http/1.1'],
@@ -34,7 +32,11 @@ export function startHttpServer(options: HttpServerOptions): Promise<SocketServe
 }
 
 /** Creates an HTTP/1.1 server for sockets that are accepted elsewhere. Emit 'connection' for each socket. */
-export function httpOverSockets(onRequest: RequestListener, guard: ConnectionGuard): Server {
+export function httpOverSockets(
+  onRequest: RequestListener,
+  guard: ConnectionGuard,
+  stalledMsMax = httpStalledMsMax,
+): Server {
   const server = createServer(
     {
       headersTimeout: httpRequestMsMax,
@@ -47,6 +49,8 @@ export function httpOverSockets(onRequest: RequestListener, guard: ConnectionGua
       guard.run(socket, () => onRequest(request, response));
     },
   );
+  // The request timeouts end with the request, and the keep-alive timeout begins only after the response.
+  server.timeout = stalledMsMax;
   // Node.js enforces the request timeouts only after this event, and this server never calls listen().
   server.emit('listening');
   return server;
