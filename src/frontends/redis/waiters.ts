@@ -229,8 +229,8 @@ export class BlockedClients {
   }
 
   /**
-   * Puts an element back if the client disconnected while it was being taken. After an unknown outcome it
-   * does so again, because a job queue copes with a duplicate better than with a loss.
+   * Puts an element back if the client disconnected while it was being taken. A write with an unknown outcome
+   * is not repeated. Redis can lose such an element too, but never duplicates one.
    */
   async #giveBack({ waiting: { giveBack }, slots, database, args }: Waiter, reply: Reply): Promise<void> {
     if (giveBack === undefined) return;
@@ -340,9 +340,9 @@ export class BlockedClients {
   }
 }
 
-/** Whether an error reply comes from the state of the cluster or its limits, and not from the command. */
+/** Whether an error reply says that the cluster or its limits have kept the command from being applied. */
 function isTransient({ message }: RedisError): boolean {
-  return /^(CLUSTERDOWN|TRYAGAIN|OOM|UNDETERMINED) /.test(message);
+  return /^(CLUSTERDOWN|TRYAGAIN|OOM) /.test(message);
 }
 
 /** Counts the changes of a stream that can unblock a reader. Any other change of a key counts as infinite. */

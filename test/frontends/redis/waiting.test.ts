@@ -165,11 +165,16 @@ async function leaveDuringPop(t: Test, failures: SkerryError[]) {
   return { errors, length: await call('LLEN jobs') };
 }
 
-t.test('an element is put back after an outage, a full quota and an unknown outcome', async (t) => {
-  const codes = ['STORE_UNAVAILABLE', 'QUOTA_EXCEEDED', 'UNDETERMINED'] as const;
+t.test('an element is put back after an outage and a full quota', async (t) => {
+  const codes = ['STORE_UNAVAILABLE', 'QUOTA_EXCEEDED'] as const;
   const failures = codes.map((code) => new SkerryError(code, 'it has failed'));
   t.strictSame(await leaveDuringPop(t, failures), { errors: [], length: 1 });
   t.strictSame(failures, []);
+});
+
+t.test('an element that may have been put back is not put back again', async (t) => {
+  const outcome = await leaveDuringPop(t, [new SkerryError('UNDETERMINED', 'the outcome is unknown')]);
+  assertMatch(t, outcome, { errors: [/it may be lost/], length: 0 });
 });
 
 t.test('logs an error if an element can never be put back', async (t) => {
