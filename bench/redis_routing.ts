@@ -21,6 +21,7 @@ const pickMember = (at: number): [string, string] => [`zset:${at % sortedSets}`,
 /** The commands by their number. The keys are spread over all shards, and so over all three leaders. */
 const commands = {
   get: (at: number, keys: number): CommandLine => ['GET', stringKey(at % keys)],
+  set: (at: number, keys: number): CommandLine => ['SET', stringKey(at % keys), 'x'.repeat(256)],
   // Half of these keys are missing.
   mget: (at: number, keys: number): CommandLine => [
     'MGET',
@@ -35,7 +36,8 @@ const commandNames = Object.keys(commands) as (keyof typeof commands)[];
 const specs = {
   against: { kind: 'text', about: 'the git revision or built checkout to compare with', default: '317fdd80' },
   commands: { kind: 'text', about: 'commands', default: commandNames.join(',') },
-  outstanding: { kind: 'integers', about: 'requests in flight', default: '1,256', max: 4_096 },
+  connections: { kind: 'integer', about: 'connections, each with its own keys', default: 1, min: 1, max: 1_000 },
+  outstanding: { kind: 'integers', about: 'requests in flight on each connection', default: '1,256', max: 4_096 },
   keys: { kind: 'integer', about: 'distinct string keys', default: 20_000, min: 1, max: requestsPerCase },
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 1, max: 65_536 },
   seconds: { kind: 'number', about: 'seconds per round', default: 1, min: 0.1, max: 3_600 },
@@ -45,7 +47,7 @@ const specs = {
 
 interface Build extends AsyncDisposable {
   readonly name: string;
-  readonly pipeline: RedisPipeline;
+  readonly pipelines: readonly RedisPipeline[];
   readonly serverCpuSeconds: () => number;
 }
 
@@ -54,12 +56,12 @@ interface Build extends AsyncDisposable {
  * compares this checkout with another in alternating rounds. Other stores lead two thirds of the keys.
  */
 export const run = workload('redis-routing', specs, async (options, report) => {
-  const { against, outstanding, keys, seconds, warmup, rounds } = options;
+  const { against, connections, outstanding, keys, seconds, warmup, rounds } = options;
   const selected = parseSelection('commands', options.commands, commandNames);
   const data = listData(keys, options.value, selected);
   const root = prepareCheckout(against);
-  await using current = await startBuild('this checkout', packageRoot, data);
-  await using other = await startBuild(against, root, data);
+  await using current = await startBuild('this checkout', packageRoot, data, connections);
+  await using other = await startBuild(against, root, data, connections);
   const builds = [current, other];
   const rows = [['case', ...builds.flatMap(({ name }) => [`${rate}, ${name}`, 'CPU us/call']), 'ratio']];
   const group = ({ name }: Build, what: string): string => `${what}, ${name}`;
@@ -67,13 +69,20 @@ export const run = workload('redis-routing', specs, async (options, report) => {
     const requests = RedisPipeline.encode(
       Array.from({ length: requestsPerCase }, (_, at) => commands[command](at, keys)),
     );
-    await warmUp(builds, warmup, ({ pipeline }, time) => pipeline.runFor(requests, Math.max(...outstanding), time));
+    const shares = Array.from({ length: connections }, (_, share) =>
+      requests.filter((_, at) => at % connections === share),
+    );
+    const drive = async ({ pipelines }: Build, depth: number, time: number): Promise<number> => {
+      const calls = await Promise.all(pipelines.map((pipeline, at) => pipeline.runFor(shares[at] ?? [], depth, time)));
+      return calls.reduce((sum, count) => sum + count);
+    };
+    await warmUp(builds, warmup, (build, time) => drive(build, Math.max(...outstanding), time));
     for (const depth of outstanding) {
       const what = `${command.toUpperCase()}, ${depth} outstanding`;
       for (let round = 0; round < rounds; round++) {
         for (const build of round % 2 === 0 ? builds : builds.toReversed()) {
           const [cpuBefore, startMs] = [build.serverCpuSeconds(), performance.now()];
-          const calls = await build.pipeline.runFor(requests, depth, seconds);
+          const calls = await drive(build, depth, seconds);
           report.add(group(build, what), {
             [rate]: (calls * 1000) / (performance.now() - startMs),
             // A failed call ends the benchmark.
@@ -106,20 +115,26 @@ function listData(keys: number, valueBytes: number, selected: readonly string[])
   return data;
 }
 
-async function startBuild(name: string, root: string, data: readonly CommandLine[]): Promise<Build> {
+async function startBuild(
+  name: string,
+  root: string,
+  data: readonly CommandLine[],
+  connections: number,
+): Promise<Build> {
   console.log(`starting Skerry from ${root}`);
   const cluster = await startLocalCluster({ root: () => root, redis: true });
-  const pipeline = new RedisPipeline(Number(new URL(cluster.redisUrls[0] ?? '').port));
+  const port = Number(new URL(cluster.redisUrls[0] ?? '').port);
+  const pipelines = Array.from({ length: connections }, () => new RedisPipeline(port));
   const stop = (): Promise<void> => {
-    pipeline.close();
+    for (const pipeline of pipelines) pipeline.close();
     return cluster.stop();
   };
   try {
-    await pipeline.runAll(RedisPipeline.encode(data), 256);
+    await pipelines[0]?.runAll(RedisPipeline.encode(data), 256);
   } catch (error) {
     await stop();
     throw error;
   }
   const serverCpuSeconds = (): number => cluster.stores.reduce((sum, { pid }) => sum + cpuSeconds(pid), 0);
-  return { name, pipeline, serverCpuSeconds, [Symbol.asyncDispose]: stop };
+  return { name, pipelines, serverCpuSeconds, [Symbol.asyncDispose]: stop };
 }

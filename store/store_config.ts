@@ -49,6 +49,10 @@ export const storeConfigSchema = z.object({
     .boolean()
     .default(false)
     .describe('act as a Redis Cluster node: reply with MOVED for slots that other stores lead instead of serving them'),
+  redisOrderedPipelines: z
+    .boolean()
+    .default(true)
+    .describe('apply the pipelined commands of a connection in order; false is faster for bulk loads'),
   redisKeyspace: z
     .string()
     .min(1)

@@ -304,6 +304,7 @@ export class StoreServer {
         storeId: store.replicas.storeId,
         advertiseAddress: config.redisAdvertiseAddress ?? redisAddress,
         redirects: config.redisCluster,
+        ordersPipelines: config.redisOrderedPipelines,
         clusterVersion: () => store.clusterVersion.active,
         clockVerified: store.clock.firstVerified,
       });

@@ -15,7 +15,7 @@ export interface BatchTask extends BatchedCommand {
   readonly database?: number;
   /** True if the task is known not to write. */
   readonly isReadOnly?: boolean;
-  /** True for a script or a command behind one. Such tasks share a batch if they have a queue in common. */
+  /** True in the queue of a connection. Such tasks share a batch if they have a queue in common. */
   readonly isOrdered?: boolean;
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
 }

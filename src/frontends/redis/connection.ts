@@ -22,6 +22,7 @@ import {
 } from './limits.js';
 import { OutputAccount } from './output_account.js';
 import { peerCommand } from './peers.js';
+import { type CommandEffect, PipelineOrder } from './pipeline_order.js';
 import { CommandFormError, Push, queued, RedisError, type Reply, Several, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
@@ -70,9 +71,9 @@ interface Call {
 }
 
 /**
- * A client connection. Replies are sent in request order. Pipelined requests for different slots may run
- * concurrently. An exclusive request, such as EXEC, SCAN or a blocking command, starts after all earlier
- * requests have their replies, and later requests wait for it. Scripts keep their place in the pipeline too.
+ * A client connection. Replies are sent in request order, and PipelineOrder decides which requests may run
+ * together. An exclusive request, such as EXEC, SCAN or a blocking command, starts after all earlier requests
+ * have their replies, and later requests wait for it.
  */
 export class Connection extends RedisSession {
   readonly address: string;
@@ -91,8 +92,7 @@ export class Connection extends RedisSession {
   /** The protocol error that follows the held requests. No further input is parsed. */
   #malformed: RedisError | null = null;
   #runsExclusively = false;
-  /** The pending tasks of submitOrdered(). */
-  #orderedTasks = 0;
+  readonly #order = new PipelineOrder();
   #isPaused = false;
   #willFlush = false;
   #isEnded = false;
@@ -238,14 +238,18 @@ export class Connection extends RedisSession {
       if (session !== undefined) this.#runSession(name, session, args, pending);
       else this.#runOnKeys(name, args, pending);
     } catch (error) {
-      if (this.transaction !== null) {
-        this.transaction.isBroken = true;
-        this.transaction.commands.length = 0;
-      }
-      if (pending.call !== null) this.frontend.statistics.addRejection(name);
-      pending.call = null;
-      this.#settle(pending, toErrorReply(error));
+      this.#reject(pending, error);
     }
+  }
+
+  #reject(pending: PendingReply, error: unknown): void {
+    if (this.transaction !== null) {
+      this.transaction.isBroken = true;
+      this.transaction.commands.length = 0;
+    }
+    if (pending.call !== null) this.frontend.statistics.addRejection(pending.call.name);
+    pending.call = null;
+    this.#settle(pending, toErrorReply(error));
   }
 
   #runOnKeys(name: string, args: Request, pending: PendingReply): void {
@@ -293,42 +297,30 @@ export class Connection extends RedisSession {
     const { queues } = this.frontend;
     if (command.readsOtherKeys?.(args) === true) {
       this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, settle })));
-    } else if (this.#orderedTasks > 0) this.#submitOrdered(task, pending);
-    else if (command.isScript === true) this.#afterEarlier(pending, () => this.#submitOrdered(task, pending));
-    else queues.submit(task);
-    if (command.adds !== undefined) this.frontend.waiters.serve(command.adds(args), this.database);
-  }
-
-  /**
-   * A script may use keys that it does not declare, so its slot queues cannot keep it in order with the
-   * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind
-   * it.
-   */
-  #submitOrdered(task: Task, pending: PendingReply): void {
-    this.#orderedTasks++;
-    this.frontend.queues.submit({
-      ...task,
-      slots: [...task.slots, slotCount + this.id],
-      isOrdered: true,
-      single: undefined,
-      settle: (reply) => {
-        this.#orderedTasks--;
-        this.#settle(pending, reply);
-      },
+      if (command.adds !== undefined) this.frontend.waiters.serve(command.adds(args), this.database);
+      return;
+    }
+    const isUnordered = command.access === 'read' || !this.frontend.ordersPipelines;
+    this.#startInOrder(command.isScript === true ? 'script' : isUnordered ? 'read' : 'write', pending, (isQueued) => {
+      const queue = slotCount + this.id;
+      queues.submit(isQueued ? { ...task, slots: [...slots, queue], isOrdered: true, single: undefined } : task);
+      if (command.adds !== undefined) this.frontend.waiters.serve(command.adds(args), this.database);
     });
   }
 
-  /** Starts a request once all earlier ones have their replies. Later requests wait only for its start. */
-  #afterEarlier(pending: PendingReply, start: () => void): void {
-    if (this.#pendingReplies[0] === pending) {
-      start();
+  /** `start` learns whether the command must join the queue of the connection. */
+  #startInOrder(effect: CommandEffect, pending: PendingReply, start: (isQueued: boolean) => void): void {
+    const isFirst = this.#pendingReplies[0] === pending;
+    if (isFirst || this.#order.fits(effect)) {
+      // The held requests still include this one.
+      start(this.#order.start(effect, pending, isFirst && this.#held.length <= 1));
       return;
     }
     this.#runsExclusively = true;
     // The flush that sends the earlier replies calls this, and then continues with the later requests.
     pending.begin = () => {
       this.#runsExclusively = false;
-      start();
+      start(this.#order.start(effect, pending, this.#held.length === 0));
     };
   }
 
@@ -377,6 +369,20 @@ export class Connection extends RedisSession {
       this.#scheduleExclusive(pending, run);
       return;
     }
+    if (command.isMessage !== true || !this.frontend.ordersPipelines) this.#runNow(run, pending);
+    else this.#startInOrder('message', pending, () => this.#runDeferred(run, pending));
+  }
+
+  /** The caller of a command that has waited is no longer there to handle its error. */
+  #runDeferred(run: () => Reply | Promise<Reply>, pending: PendingReply): void {
+    try {
+      this.#runNow(run, pending);
+    } catch (error) {
+      this.#reject(pending, error);
+    }
+  }
+
+  #runNow(run: () => Reply | Promise<Reply>, pending: PendingReply): void {
     const reply = run();
     // HELLO and CLIENT REPLY also apply to their own replies.
     pending.protocol = this.protocol;

@@ -47,6 +47,8 @@ export interface Frontend {
   readonly connections: ReadonlyMap<RedisSession, unknown>;
   /** Whether clients are redirected to the store that leads a slot, as in Redis Cluster. */
   readonly redirects: boolean;
+  /** If false, the pipelined commands of a connection are in order only within each slot. */
+  readonly ordersPipelines: boolean;
   /** The time at which the port opened, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   readonly admit: Admit;
@@ -241,6 +243,8 @@ export interface SessionCommand {
    * True if it is exclusive: it waits for all earlier requests of the connection, and later ones wait for it.
    */
   readonly isExclusive?: boolean;
+  /** True if other clients can notice it, so it must keep its place among the writes of a pipeline. */
+  readonly isMessage?: boolean;
   /** The grant that the caller needs for the whole keyspace. */
   readonly access?: 'read' | 'write';
   readonly run: (session: RedisSession, args: Request) => Reply | Promise<Reply>;

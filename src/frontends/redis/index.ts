@@ -31,8 +31,8 @@
  * - A command is applied atomically and at most once, even across slots. FLUSHDB and FLUSHALL are atomic only
  *   within each shard.
  * - A reply is sent only after a majority has synced the data that it reflects.
- * - The replies of a connection are in request order. Commands for the same slot also run in that order.
- *   Pipelined commands for different slots may run concurrently.
+ * - The replies of a connection are in request order, and other clients see the effects of its commands in
+ *   that order too (pipeline_order.ts).
  */
 export { RedisServer } from './redis_server.js';
 export type { RedisServerOptions } from './redis_server.js';

@@ -43,6 +43,8 @@ export interface RedisServerOptions {
   readonly advertiseAddress: string;
   /** Whether to reply MOVED for slots that other stores lead, as Redis Cluster does. */
   readonly redirects: boolean;
+  /** Whether pipelined commands for different slots are applied in order. Default: true. */
+  readonly ordersPipelines?: boolean;
   /** Returns the active cluster version as the store knows it. It decides which formats may be written. */
   readonly clusterVersion: () => number;
   readonly admit: Admit;
@@ -210,6 +212,7 @@ export class RedisServer {
       nodes,
       connections,
       redirects,
+      ordersPipelines: this.#options.ordersPipelines ?? true,
       sinceMs: runtime.wallMs(),
       admit,
       streams: this.#options.streams,

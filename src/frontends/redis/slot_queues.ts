@@ -54,7 +54,7 @@ export interface Task extends BatchTask {
  * While a slot waits for the cluster, further commands for it queue up and then run as one batch. Each sees
  * the effects of the earlier ones, one write commits them all, and they reply once it is durable. A counter
  * that a thousand clients increment therefore takes only a few writes. Commands with the same several slots
- * are batched too, and so are scripts that have a slot in common, such as those of a job queue.
+ * are batched too, and so are the commands of a pipeline, and scripts that have a slot in common.
  *
  * A batch is one transaction of the client. If another store has changed one of its keys, the batch reserves
  * those keys at their leaders and runs again. Commands for the same keys that arrive while it
@@ -81,7 +81,9 @@ export class SlotQueues {
       if (queue === undefined) this.#waiting.set(slot, [task]);
       else queue.push(task);
     }
-    this.#start(first);
+    // The rest of the pipeline arrives in the same task of the event loop, and can then join the batch.
+    if (task.isOrdered === true) void Promise.resolve().then(() => this.#start(first));
+    else this.#start(first);
   }
 
   /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */

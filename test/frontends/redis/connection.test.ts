@@ -46,6 +46,8 @@ function heldConnection(
     admit,
     streams: new OpenStreams(nodeRuntime(), () => true),
     redirects: false,
+    // Otherwise the order of the pipeline would hold back requests before the limits under test do.
+    ordersPipelines: false,
     statistics: new Statistics(),
     settings: { slowMsMin: Infinity },
     queues: { submit: (task: Task) => tasks.push(task) },

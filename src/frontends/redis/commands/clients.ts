@@ -203,6 +203,8 @@ export const clientCommands: SessionCommands = {
   CLIENT: {
     arity: -2,
     inTransaction: 'queued',
+    // KILL and UNBLOCK act on other clients.
+    isMessage: true,
     run: (session, args) => findSubcommand('CLIENT', subcommands, args)(session, args),
   },
 };

@@ -44,6 +44,7 @@ export function publishingWithin(channels: Channels, peers: Peers): Commands {
 function publishCommand(where: PublishScope): SessionCommand {
   return {
     arity: 3,
+    isMessage: true,
     run: (session, args) => {
       session.authorize('publish', { access: 'write' }, args.slice(0, 1));
       checkNames(args.slice(0, 1));
