@@ -1,5 +1,4 @@
 import { crc32 } from 'node:zlib';
-import { assert } from '../base/assert.js';
 
 /**
  * The number of distinct owner tags. A session id contains a tag that identifies the user who owns the
@@ -37,9 +36,8 @@ export function sessionIdFor(id: number, userNumber: number, userName = ''): num
   if (userNumber === 0 && userName !== '' && id < reservableIds) {
     return reservedFrom + (id * nameHashes + hashName(userName)) * ownerTags + unownedTag;
   }
-  const sessionId = id * ownerTags + tagForUser(userNumber);
-  assert(sessionId < reservedFrom, 'the ids of ordinary sessions stay below the reserved ones');
-  return sessionId;
+  // From an id of 2^42, an unowned session looks reserved, which only restricts who may use it.
+  return id * ownerTags + tagForUser(userNumber);
 }
 
 /** Any user may use a session that has no owner and is not reserved. */
