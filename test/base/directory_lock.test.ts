@@ -1,4 +1,6 @@
+import childProcess from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import t from 'tap';
 import { lockDirectory, lockStoreDirectory, lockSupervisorDirectory } from '../../src/base/locks/directory_lock.js';
@@ -68,4 +70,24 @@ t.test('a server of 0.3.0 is detected by its pid file, or by the lock of its eng
   t.equal(readFileSync(join(path, 'lock'), 'utf8'), invisibleHolder);
   await engine.close();
   lockStoreDirectory(path).release();
+});
+
+const onLinux = { skip: process.platform !== 'linux' && 'only Linux uses the flock program' };
+
+t.test('without a usable flock program, the pid file is the lock', onLinux, async (t) => {
+  const path = testDirectory(t, { unexecutable: '' });
+  const { spawnSync } = childProcess;
+  const warnings = t.capture(process, 'emitWarning');
+  t.teardown(() => {
+    childProcess.spawnSync = spawnSync;
+    syncBuiltinESMExports();
+  });
+  for (const name of ['missing', 'unexecutable']) {
+    Object.assign(childProcess, { spawnSync: () => spawnSync(join(path, name)) });
+    syncBuiltinESMExports();
+    const lock = lockStoreDirectory(path);
+    t.match(warnings.args(), [[/cannot lock .* against programs in other containers: flock/]]);
+    assertThrows(t, () => lockStoreDirectory(path), { message: new RegExp(`in use by process ${process.pid}:`) });
+    lock.release();
+  }
 });

@@ -30,6 +30,8 @@ export function tryLock(path: string, mode: LockMode): LockAttempt {
   if (status === 0) return { kind: 'acquired', descriptor };
   closeSync(descriptor);
   if (hasCode(error, 'ENOENT')) return { kind: 'unsupported', reason: 'flock is not installed (package util-linux)' };
+  // A missing program also fails like this if the PATH has a directory that this user cannot search.
+  if (hasCode(error, 'EACCES')) return { kind: 'unsupported', reason: 'flock is missing or cannot be executed' };
   if (status === null) throw new Error(`cannot lock ${path}: ${error?.message ?? `flock received ${signal}`}`);
   // BusyBox also exits with 1 after an error, but then prints it.
   return status === 1 && stderr === '' ? { kind: 'busy' } : { kind: 'unsupported', reason: stderr.trim() };
