@@ -252,6 +252,8 @@ export const recoveryCounterIncrements = Object.freeze({
   records: 1_000,
   members: 10,
 });
+/** The ids that a leader with `accept_restore` skips. Far fewer are allocated between two disk snapshots. */
+export const restoreIdIncrement: number = 2 ** 24;
 /** The leader sends the counters to the stores whenever one has advanced by this much. */
 export const catalogCounterStep: number = 2 ** 16;
 /** Maximum concurrent calls of a placement recovery to stores, and the timeout of each in milliseconds. */

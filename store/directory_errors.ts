@@ -7,6 +7,6 @@ export function copiedStoreError(path: string, storeId: number, evidence: string
   return new StoreDirectoryError(
     `data directory ${path} is an old copy or a clone of that of store ${storeId}: ${evidence}, so using it could ` +
       'lose acknowledged writes. Put the latest directory back, or start with an empty one to join as a new store. ' +
-      'If all machines were restored together, start each with --accept-restore NAME (docs/recovery.md)',
+      'If all machines were restored together, see docs/recovery.md for --accept-restore NAME',
   );
 }

@@ -240,10 +240,19 @@ function directoryMismatchError(memberId: number): TypedError {
   );
 }
 
+export function describeContradiction(memberId: number, { message }: Error): string {
+  return (
+    `the log of placement member ${memberId} contradicts its group, which may run on old copies of its data ` +
+    `directories (${message}). Keep this directory and see skerry recover placement, or give up its changes: run ` +
+    `skerry placement member remove ${memberId}, then member add HOST:PORT, and start it with --join and an empty directory`
+  );
+}
+
 export function copiedMemberError(memberId: number, evidence: string): MemberDirectoryError {
   return new MemberDirectoryError(
     `the data directory of placement member ${memberId} is an old copy or a clone: ${evidence}, so using it could ` +
       `lose acknowledged writes. If the original still runs, delete this directory. ${describeReplacement(memberId)}. ` +
-      'If all machines were restored together, start each with --accept-restore NAME (docs/recovery.md)',
+      'If all machines were restored together, recover placement, and start the stores with --accept-restore NAME ' +
+      '(docs/recovery.md)',
   );
 }

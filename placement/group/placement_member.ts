@@ -1,5 +1,5 @@
 import { Authenticator } from '../../src/access/authenticator.js';
-import { must } from '../../src/base/assert.js';
+import { AssertionError, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Disk } from '../../src/base/disk.js';
 import type { Logger } from '../../src/base/logger.js';
@@ -17,12 +17,12 @@ import type { Dial } from '../../src/net/rpc/channel.js';
 import type { StreamTransport } from '../../src/net/transport/stream_transport.js';
 import type { Audit } from '../audit_log.js';
 import { PeerAddresses } from '../members/peer_addresses.js';
-import type { MemberDirectories } from './member_directories.js';
+import { describeContradiction, type MemberDirectories } from './member_directories.js';
 import { LeaderMirror } from '../view/leader_mirror.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
-import { leaderInitRetryMs } from '../limits.js';
+import { leaderInitRetryMs, restoreIdIncrement } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
 import { GenerationCheck } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
@@ -114,6 +114,7 @@ export class PlacementMember {
   #retry: TimerHandle | null = null;
   #closed = false;
   #isSuperseded = false;
+  #hasSkippedIds = false;
   /** Members that are not recorded yet. On a joining member, this is all members until its first snapshot. */
   #firstMembers: readonly MemberAddress[];
   #firstMembersVersion = 0;
@@ -200,6 +201,8 @@ export class PlacementMember {
         // Members never send this notice. RemovalWatch detects removals instead.
         onRemoved: () => undefined,
         forwarded: () => Promise.reject(new Error('placement members forward over gRPC')),
+        contradicted: (_groupId, _replicaId, cause) =>
+          options.fatal(new AssertionError(describeContradiction(memberId, cause), { cause })),
         fatal: options.fatal,
       },
     });
@@ -544,6 +547,12 @@ export class PlacementMember {
    * Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces.
    */
   async #initializeLeader(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
+    // Newer snapshots of the stores know ids that this state lacks, and would drop the writes of a reused
+    // session as duplicates. This is proposed before any request can allocate an id.
+    if (this.options.lineage.acceptsRestore && !this.#hasSkippedIds && this.state.clusterId !== 0) {
+      await this.proposer.propose({ kind: 'allocateIds', count: restoreIdIncrement });
+      this.#hasSkippedIds = true;
+    }
     if (this.state.clusterId === 0) {
       const clusterId = 1 + Math.floor(this.options.runtime.random() * (2 ** clusterIdBits - 1));
       await this.proposer.propose({ kind: 'bootstrap', clusterId });

@@ -45,9 +45,13 @@ export function findLineageError(
   const witness = member.options.lineage.stores;
   const admission = witness.admit(storeId, lineage, sessions.has(storeId));
   if (admission === 'admitted') return null;
-  if (admission === 'deferred') return { error: placementUnavailable('') };
+  const witnessed = witness.recall(storeId);
+  if (admission === 'deferred') {
+    const message = `another process is still connected as store ${storeId}`;
+    return { error: { ...placementUnavailable(''), message }, witnessed };
+  }
   const message = `store ${storeId} has run with another copy of its data directory`;
-  return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]), witnessed: witness.recall(storeId) };
+  return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]), witnessed };
 }
 
 /** A store may register any address, unless another connected store already advertises it. */

@@ -166,6 +166,7 @@ export class Registration {
         }
         const { detail, message } = response.error;
         const { witnessed } = response;
+        if (witnessed !== undefined && detail?.$case === 'placementUnavailable') this.#lineage?.noteDeferred(witnessed);
         // The tracker ends the process if the directory is a copy. Otherwise placement may yet accept it.
         if (witnessed !== undefined && this.#lineage?.check(witnessed, 'placement') === false) this.#endWait();
         const isTransient = witnessed !== undefined || (detail !== undefined && transientErrors.has(detail.$case));

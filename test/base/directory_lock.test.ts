@@ -6,7 +6,7 @@ import t from 'tap';
 import { lockDirectory, lockStoreDirectory, lockSupervisorDirectory } from '../../src/base/locks/directory_lock.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { testedBinding } from '../storage/tested_binding.js';
-import { assertThrows } from '../support/assertions.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
 const inUse = { name: 'DirectoryInUseError', message: /in use by another process, possibly in another container/ };
@@ -86,7 +86,7 @@ t.test('without a usable flock program, the pid file is the lock', onLinux, asyn
     Object.assign(childProcess, { spawnSync: () => spawnSync(join(path, name)) });
     syncBuiltinESMExports();
     const lock = lockStoreDirectory(path);
-    t.match(warnings.args(), [[/cannot lock .* against programs in other containers: flock/]]);
+    assertMatch(t, warnings.args().at(-1), [name === 'missing' ? /flock is not installed/ : /cannot be executed/]);
     assertThrows(t, () => lockStoreDirectory(path), { message: new RegExp(`in use by process ${process.pid}:`) });
     lock.release();
   }

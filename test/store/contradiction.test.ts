@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap';
+import { placementGroupId } from '../../placement/group/placement_member.js';
 import { must } from '../../src/base/assert.js';
 import type { AnyPeer } from '../../src/consensus/host/replica/peer.js';
 import { EntryType, type Message, MsgType, newMessage } from '../../src/consensus/raft/message.js';
@@ -106,4 +107,26 @@ t.test('a target never absorbs a source that has passed the index of the merge w
   const { replicas } = must(leader.store, 'the store');
   const { shard, applied } = must(replicas.machine(shardId), 'the source');
   t.equal(replicas.merges.readiness(shard, MergingInto.create(applied)), 'never');
+});
+
+t.test('a placement member that is contradicted exits with the remedy', async (t) => {
+  const { clock, cluster } = await startWholeCluster(t, { stores: 3, placements: 3 });
+  const found: string[] = [];
+  cluster.environment.unexpected = ({ message }) => void found.push(message);
+  const groups: unknown[] = cluster.placements.map(({ member }) => member?.multi.group(placementGroupId));
+  const peers = groups as AnyPeer[];
+  const leader = must(
+    peers.find((peer) => peer.isLeader()),
+    'the leader',
+  );
+  const { replicaId } = must(
+    peers.find((peer) => peer !== leader),
+    'a follower',
+  );
+  leader.deliver(
+    replicaId,
+    Object.assign(newMessage(MsgType.MsgApp, replicaId, leader.replicaId), { term: leader.term() }),
+  );
+  await clock.until(() => found.length > 0, 'the member exits');
+  assertMatch(t, found, [/both lead term.*skerry placement member remove/]);
 });

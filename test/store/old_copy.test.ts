@@ -68,6 +68,26 @@ for (const witness of ['a peer', 'placement'] as const) {
   });
 }
 
+t.test('an inspection knows the lineage files, and shows that a directory was refused', async (t) => {
+  const { clock, follower, write, untilRefused } = await start(t);
+  const inspect = async () => {
+    const inspection = await clock.resolve(inspectRaftLog(follower.disk.mount(), logDirectory));
+    await clock.resolve(inspection.close());
+    return inspection.report;
+  };
+  const old = follower.copyStorage();
+  await write();
+  restore(follower, old);
+  const before = await inspect();
+  t.strictSame(
+    before.segments.filter(({ state }) => state === 'unknown'),
+    [],
+  );
+  t.equal(before.refusal, null);
+  await untilRefused(follower);
+  t.match((await inspect()).refusal, /has seen this server in a state that the directory lacks/);
+});
+
 t.test('an old copy of a placement member is refused, also by a follower', async (t) => {
   const { cluster, member, write, untilRefused } = await start(t, 3);
   const [restored] = cluster.placements.filter((one) => one.member?.leading === null);
@@ -112,6 +132,23 @@ t.test('all machines can be restored from snapshots of different times', async (
   }
   await untilHealthy();
   t.equal(String(await clock.resolve(client.get('a'))), '1');
+});
+
+t.test('a restored placement member does not allocate the sessions that newer stores remember', async (t) => {
+  const { clock, cluster, member, connect, untilHealthy } = await start(t);
+  const writeAsNewClient = async (value: string): Promise<string> => {
+    const client = await connect();
+    await clock.resolve(client.set('c', value));
+    return String(await clock.resolve(client.get('c')));
+  };
+  const old = member(0).copyStorage();
+  await writeAsNewClient('before');
+  for (const machine of cluster.machines) {
+    restore(machine, machine === member(0) ? old : machine.copyStorage());
+    machine.acceptRestore = 'monday';
+  }
+  await untilHealthy();
+  t.equal(await writeAsNewClient('after'), 'after');
 });
 
 t.test('a follower is kept after a power cut, and after more crashes than its lineage has runs', async (t) => {

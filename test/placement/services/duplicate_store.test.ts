@@ -33,6 +33,25 @@ for (const ageMs of [0, 5_000]) {
   }
 }
 
+t.test('a clone with accept_restore exits while its original runs, and cannot replace it later', async (t) => {
+  const { clock, cluster, store } = await startWholeCluster(t, { stores: 3, placements: 1 });
+  const original = store(0);
+  const clone = cloneStore(cluster, original, 1);
+  await clock.advance(5_000);
+  let refusals = 0;
+  clone.onRefused = () => (refusals += 1);
+  clone.acceptRestore = 'monday';
+  clone.boot();
+  await clock.advance(10_000);
+  t.equal(refusals, 1);
+  original.kill();
+  clone.boot();
+  await clock.advance(10_000);
+  t.equal(refusals, 2);
+  original.boot();
+  await clock.until(() => (original.lineage?.present().acceptedSequence ?? 0) > 0, 'a peer accepts the original');
+});
+
 for (const fault of ['kill', 'powerCut', 'pause'] as const) {
   t.test(`a store can move to another address immediately after ${fault}()`, async (t) => {
     const { clock, cluster, store } = await startWholeCluster(t, { stores: 3, placements: 1 });

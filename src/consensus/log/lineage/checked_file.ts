@@ -12,8 +12,10 @@ export interface FileLocation {
   readonly logger: Logger;
 }
 
+export type ReadableLocation = Omit<FileLocation, 'disk'> & { readonly disk: Pick<Disk, 'open' | 'list'> };
+
 /** Returns the content of a file, which is empty if the file is missing or corrupt. */
-export async function readCheckedFile({ disk, directory, logger }: FileLocation, name: string): Promise<Buffer> {
+export async function readCheckedFile({ disk, directory, logger }: ReadableLocation, name: string): Promise<Buffer> {
   if (!(await disk.list(directory)).includes(name)) return Buffer.alloc(0);
   const file = await disk.open(`${directory}/${name}`, { create: false });
   const bytes = await file.read(0, await file.size());

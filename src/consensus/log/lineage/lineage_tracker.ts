@@ -1,15 +1,24 @@
 import { markReached } from '../../../base/coverage_marks.js';
 import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
-import { judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
+import { currentRunId, judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
 import { type Lineage, OwnLineage, WitnessedLineages } from '../../../net/gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { displacedLogMs, logAdvanceMs, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';
-import { type FileLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
+import { type FileLocation, type ReadableLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
 import { Witness } from './witness.js';
 
 const ownName = 'runs';
 const witnessedName = 'witnessed';
+
+/** Whether a file in the directory of the Raft log is written by the tracker, or is an unfinished version. */
+export function isLineageFile(name: string): boolean {
+  return [ownName, witnessedName].includes(name.replace(/\.new$/, ''));
+}
+
+export async function readOwnLineage(location: ReadableLocation): Promise<OwnLineage> {
+  return decodeUnbounded(OwnLineage, await readCheckedFile(location, ownName));
+}
 
 export interface LineageOptions extends FileLocation {
   readonly runtime: Runtime;
@@ -41,6 +50,8 @@ export class LineageTracker {
   #refusal: Promise<Error> | null = null;
   #saving: Promise<boolean> | null = null;
   #displacedLoggedAtMs = -Infinity;
+  /** The record that came with the last deferral. */
+  #rival: Lineage | null = null;
 
   /**
    * Begins a run, and resolves after that is durable. Call it before anything else writes to the log.
@@ -48,7 +59,7 @@ export class LineageTracker {
    */
   static async open(options: LineageOptions): Promise<LineageTracker> {
     const { runtime, logger, log, acceptRestore = '' } = options;
-    const own = decodeUnbounded(OwnLineage, await readCheckedFile(options, ownName));
+    const own = await readOwnLineage(options);
     const startedAtMs = Math.max(0, Math.floor(runtime.wallMs()));
     if (acceptRestore !== '' && acceptRestore !== own.restoreName) {
       logger.warn({ acceptRestore }, 'accepting this data directory even if it is an old copy');
@@ -90,6 +101,11 @@ export class LineageTracker {
     return this.#refusal !== null;
   }
 
+  /** True if this run has the setting `accept_restore`, even if an earlier run has applied it. */
+  get acceptsRestore(): boolean {
+    return this.#options.acceptRestore !== undefined;
+  }
+
   present(): Lineage {
     const { runs, restoredAtMs } = this.#own;
     const { sequence } = this;
@@ -120,6 +136,21 @@ export class LineageTracker {
       );
     }
     return verdict === 'continues' || verdict === 'original';
+  }
+
+  /**
+   * Notes that placement defers this run in favour of `rival`, which is connected with the same id. If that
+   * run keeps advancing, it is alive, and a copy of it is refused despite an accepted restore. The copy would
+   * otherwise wait, and replace the original with old data at its next restart.
+   */
+  noteDeferred(rival: Lineage): void {
+    const previous = this.#rival;
+    this.#rival = rival;
+    if (previous === null || this.isRefused) return;
+    const isAlive = currentRunId(rival) === currentRunId(previous) && rival.sequence > previous.sequence;
+    if (isAlive && judgeLineage({ ...this.present(), restoredAtMs: rival.restoredAtMs }, rival) === 'copy') {
+      this.#refuse('the original is still running');
+    }
   }
 
   /** Ends the start of a server that has been refused. @throws the result of `copyError` */

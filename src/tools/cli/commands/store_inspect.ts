@@ -164,6 +164,7 @@ async function printInspected({ directory, identity, raftLog, engine }: Inspecte
         `format ${identity.formatVersion}, directory id ${identity.directoryId}`;
   await write(`${directory}\n${who}\n\n${table(raftLog.segments, segmentColumns)}\n`);
   await write(`${table(raftLog.groups, shardColumns)}\n${describeCorruption(raftLog).join('\n')}\n`);
+  if (raftLog.refusal !== null) await write(`REFUSED AS AN OLD COPY OR A CLONE: ${raftLog.refusal}\n`);
   await write(`engine: ${plural(engine.files, 'file')}, ${formatSize(engine.bytes)}; its rows are not read\n`);
 }
 

@@ -94,7 +94,10 @@ export interface RegisterStoreResponse {
   error: Error | undefined;
   storeId: number;
   clusterId: number;
-  /** With FailedPrecondition DIRECTORY_DUPLICATED: what the leader remembers of the store's data directory. */
+  /**
+   * What the leader remembers of the store's data directory. Set with FailedPrecondition
+   * DIRECTORY_DUPLICATED, and with PlacementUnavailable while another run of the store is connected.
+   */
   witnessed?: Lineage | undefined;
 }
 
