@@ -98,6 +98,8 @@ export class Connection extends RedisSession {
   #isEnded = false;
   /** True once the connection accepts no more requests. */
   #isOver = false;
+  /** True if the socket has closed before all received requests had started. */
+  #isAbandoned = false;
   #isClosed = false;
   #blocked: BlockedCommand | null = null;
   readonly #account: OutputAccount;
@@ -145,8 +147,19 @@ export class Connection extends RedisSession {
     else this.handleHeld();
   }
 
-  /** Handles the close of the socket. */
+  /** Handles the close of the socket. Requests that only waited for their turn still run, as in Redis. */
   onClose(): void {
+    const hasUnstarted = this.#held.length > 0 || this.#pendingReplies.some(({ begin }) => begin !== null);
+    if (!hasUnstarted || this.#isOver || this.#blocked !== null) {
+      this.#release();
+      return;
+    }
+    this.#isAbandoned = true;
+    this.unsubscribe();
+    this.onInputEnd();
+  }
+
+  #release(): void {
     this.#isOver = true;
     this.#isClosed = true;
     this.#held = [];
@@ -183,7 +196,7 @@ export class Connection extends RedisSession {
 
   kill(): void {
     this.#socket.destroy();
-    this.onClose();
+    this.#release();
   }
 
   #disconnect(message: string): void {
@@ -404,7 +417,8 @@ export class Connection extends RedisSession {
       return await new Promise((settle) => {
         this.#blocked = begin(settle);
         this.#account.update();
-        if (this.#isEnded) this.#socket.destroy();
+        if (this.#isAbandoned) this.#release();
+        else if (this.#isEnded) this.#socket.destroy();
         else this.handleHeld();
       });
     } finally {
@@ -495,6 +509,7 @@ export class Connection extends RedisSession {
     }
     if (sent > 0) this.#pendingReplies = this.#pendingReplies.slice(sent);
     for (const bytes of this.#writer.take()) {
+      if (this.#isAbandoned) break;
       this.frontend.statistics.outputBytes += bytes.length;
       this.#socket.write(bytes);
     }
@@ -503,8 +518,10 @@ export class Connection extends RedisSession {
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;
     begin?.();
-    if (next === undefined && this.#isOver) this.#socket.end();
-    else if (sent > 0) this.handleHeld();
+    if (next !== undefined || !this.#isOver) {
+      if (sent > 0) this.handleHeld();
+    } else if (this.#isAbandoned) this.#release();
+    else this.#socket.end();
   }
 }
 

@@ -1,8 +1,10 @@
+import { once } from 'node:events';
+import { createConnection } from 'node:net';
 import t from 'tap';
 import { type CommandEffect, PipelineOrder } from '../../../src/frontends/redis/pipeline_order.js';
 import { furtherTest } from '../../support/rounds.js';
 import { findReorderings } from './differential/order_observer.js';
-import { redisFor } from './support.js';
+import { blocked, redisFor } from './support.js';
 import { skipWithoutValkey, startValkey } from './valkey_server.js';
 
 /** Returns how each command of a pipeline starts. A bar means that the earlier ones must finish first. */
@@ -54,4 +56,16 @@ t.test('so does a client of Valkey', { skip: skipWithoutValkey('its order') }, a
 furtherTest(t, 'the observer notices when the setting for bulk loads gives up that order', async (t) => {
   const [first = 0, second = 0] = (await redisFor(t, { ordersPipelines: false }, 3)).ports;
   t.not((await findReorderings(first, second)).length, 0);
+});
+
+t.test('the received commands of a client that closes without reading are all applied', async (t) => {
+  const { ports, connect } = await redisFor(t);
+  const rounds = Array.from({ length: 20 }, (_, round) => `INCR count\r\nPUBLISH news ${round}\r\n`);
+  const socket = createConnection({ port: ports[0] ?? 0, host: '127.0.0.1' });
+  socket.write(`${rounds.join('')}RPUSH done 1\r\nBLPOP other 0\r\n`);
+  await once(socket, 'data');
+  socket.resetAndDestroy();
+  const redis = connect();
+  t.strictSame([await redis.blpop('done', 30), await redis.get('count')], [['done', '1'], '20']);
+  await blocked(redis, 0);
 });
