@@ -199,7 +199,7 @@ export class Scrubber {
   #blocker({ check }: RunningCheck, { replicaId, storeId }: Member): string | null {
     const { view } = this.#options;
     if (!view.isConnected(storeId)) return 'its store cannot be reached';
-    if (view.isQuarantined(replicaId)) return 'it lost data and waits to be replaced';
+    if (view.isQuarantined(replicaId)) return 'it is quarantined; see `skerry cluster health`';
     return view.findProgress(check.shardId, replicaId)?.down === true ? 'it does not respond to its leader' : null;
   }
 
