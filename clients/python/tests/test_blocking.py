@@ -165,3 +165,23 @@ def test_a_process_that_gevent_has_patched_gets_the_remedy(cluster: Cluster) -> 
                 print(error.reason)
     """
     assert run_program(cluster, code) == ["GEVENT", "GEVENT"]
+
+
+def test_a_pool_thread_whose_acquire_failed_can_release_a_later_acquisition(cluster: Cluster) -> None:
+    code = """
+        from concurrent.futures import ThreadPoolExecutor
+
+        other, lock = kv.lock("pool", ttl=600), kv.lock("pool", ttl=600)
+        with ThreadPoolExecutor(1) as pool:
+            with other:
+                print(pool.submit(lock.acquire, wait=False).result())
+            lock.acquire()
+            pool.submit(lock.release).result()
+            print(lock.held)
+            with lock:
+                print(pool.submit(lock.acquire).exception().reason)
+            lock.acquire()
+            pool.submit(lock.release).result()
+            print(lock.held)
+    """
+    assert run_program(cluster, code) == ["False", "False", "ALREADY_ACQUIRED", "False"]

@@ -16,10 +16,14 @@ def test_copies_of_an_entry_keep_its_value() -> None:
         assert duplicate.value is False
 
 
-@pytest.mark.parametrize("value", [{1: "a", "1": "b"}, [{"a": ({None: 1},)}]])
-def test_keys_that_json_would_change_are_rejected(value: object) -> None:
+@pytest.mark.parametrize("value", [{1: "a", "1": "b"}, [{"a": ({None: 1, "null": 2},)}]])
+def test_keys_that_json_would_merge_are_rejected(value: object) -> None:
     with raises("INVALID_ARGUMENT", "CODEC"):
         encode_value(value)
+
+
+def test_keys_that_stay_distinct_are_stored_as_strings() -> None:
+    assert encode_value({200: 3, None: {1.5: 1}, "a": 2})[0] == b'{"200":3,"null":{"1.5":1},"a":2}'
 
 
 @pytest.mark.parametrize(

@@ -219,7 +219,8 @@ class AsyncLock:
     """A lock that is shared with the clients of all languages. `async with` acquires and releases it.
 
     It is not reentrant, and one object serves one holder at a time. A release() that follows a failed
-    acquire() of the same task, as in a `finally` clause, leaves the lock to its holder.
+    acquire() of the same task, as in a `finally` clause, leaves the lock to its holder. That ends
+    once a later acquire() has succeeded, because the threads of a pool acquire and release a lock in turn.
     """
 
     def __init__(
@@ -238,7 +239,9 @@ class AsyncLock:
         self._is_in_use = False
         # A caller is a task, or a thread of the blocking client.
         self._owner: object = None
-        self._failed_callers: weakref.WeakSet[object] = weakref.WeakSet()
+        # Acquisitions are numbered as they begin. Each failed caller has the number that was the latest then.
+        self._last_begun = self._last_acquired = 0
+        self._failed_callers: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
 
     @property
     def token(self) -> int:
@@ -260,8 +263,10 @@ class AsyncLock:
         return await self._acquire(wait, asyncio.current_task())
 
     async def _acquire(self, wait: bool, caller: object) -> bool:
+        if not self._is_in_use:
+            self._last_begun += 1
         if not (self._is_in_use and caller is self._owner):
-            self._failed_callers.add(caller)
+            self._failed_callers[caller] = self._last_begun
         if self._is_in_use:
             message = "this lock object is in use: release it first, or call lock() once for each holder"
             raise invalid_argument("lock", "ALREADY_ACQUIRED", message)
@@ -281,7 +286,8 @@ class AsyncLock:
             tenure = self._tenure = Tenure(self._gateway, request, self._tenures)
             await wait_until(deadline, tenure.acquired, tenure.task)
             if tenure.acquired.done():
-                self._failed_callers.discard(caller)
+                self._last_acquired = self._last_begun
+                self._failed_callers.pop(caller, None)
                 return True
             if tenure.task.done():
                 shared_result(tenure.task)
@@ -305,13 +311,15 @@ class AsyncLock:
         """Follows an acquire() that was interrupted, possibly just after it had succeeded."""
         if caller is self._owner:
             await self._release(None)
-        self._failed_callers.add(caller)
+        self._failed_callers[caller] = self._last_begun
 
     async def _release(self, caller: object) -> None:
         self._gateway.cluster.tasks.check_loop()
         if caller in self._failed_callers:
-            self._failed_callers.remove(caller)
-            if caller is not self._owner:
+            failed_during = self._failed_callers.pop(caller)
+            if failed_during >= self._last_acquired and caller is not self._owner:
+                if self.held:
+                    logger.warning("ignored a release of the lock %r by a caller whose acquire() failed", self.name)
                 return
         self._is_in_use = False
         if self._tenure is not None:

@@ -147,14 +147,21 @@ def _encode(value: object) -> tuple[bytes, int]:
 
 
 def _check_keys(value: object) -> None:
-    """JSON would turn the key 1 into "1", which can also overwrite another item. `value` has no cycle."""
+    """JSON would turn the key 1 into "1", which can overwrite another item. `value` has no cycle."""
     unvisited = [value] if isinstance(value, _CONTAINERS) else []
     while unvisited:
         container = unvisited.pop()
-        if isinstance(container, dict) and not all(isinstance(key, str) for key in container):
-            raise invalid_argument("value", "CODEC", "JSON would change a dict key that is not a str: convert it first")
+        if isinstance(container, dict) and _has_colliding_keys(container):
+            message = 'JSON would merge two keys of a dict, such as 1 and "1": use distinct strings'
+            raise invalid_argument("value", "CODEC", message)
         items = container.values() if isinstance(container, dict) else container
         unvisited += [item for item in items if isinstance(item, _CONTAINERS)]
+
+
+def _has_colliding_keys(items: dict[object, object]) -> bool:
+    if all(isinstance(key, str) for key in items):
+        return False
+    return len(json.loads(_encode_json(dict.fromkeys(items)))) < len(items)
 
 
 def decode_value(data: bytes, tag: int) -> object:
