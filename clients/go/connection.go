@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
@@ -130,8 +131,10 @@ type connection struct {
 	calls     atomic.Int64
 	hasRead   atomic.Bool
 	bytesRead atomic.Int64
-	// isUploading is true from a large request until the response to a later probe.
-	isUploading atomic.Bool
+	// largeWrites counts the writes that indicate a large request, and arrivedWrites those of them that the
+	// server is known to have received. isConfirming is true while confirmUploads runs.
+	largeWrites, arrivedWrites atomic.Int64
+	isConfirming               atomic.Bool
 	// longStreams counts the watches, feeds and locks.
 	longStreams atomic.Int64
 }
@@ -206,7 +209,7 @@ func (c *connection) checkHealth() error {
 // probe makes the server send something. Any response counts, even an error. On a slow link, the probe waits
 // behind a large request, so the server may then respond on a second connection instead.
 func (s *server) probe(c *connection) {
-	if c.isUploading.Load() {
+	if c.isUploading() {
 		go func() {
 			if second, err := s.newConnection(c.ctx); err == nil {
 				defer second.fail(nil)
@@ -216,8 +219,18 @@ func (s *server) probe(c *connection) {
 			}
 		}()
 	}
-	if c.checkHealth() == nil {
-		c.isUploading.Store(false)
+	// The socket notes the response.
+	_ = c.checkHealth()
+}
+
+func (c *connection) isUploading() bool { return c.arrivedWrites.Load() < c.largeWrites.Load() }
+
+// confirmUploads makes a call behind the large writes so far. Any response shows that they have arrived, so
+// that they no longer excuse the silence of the connection.
+func (c *connection) confirmUploads() {
+	defer c.isConfirming.Store(false)
+	if written := c.largeWrites.Load(); status.Code(c.checkHealth()) != codes.DeadlineExceeded {
+		c.arrivedWrites.Store(written)
 	}
 }
 
@@ -231,6 +244,9 @@ func (s *server) detectFrozenServer(c *connection) {
 		case <-c.ctx.Done():
 			return
 		case <-ticker.C:
+		}
+		if c.isUploading() && !c.isConfirming.Swap(true) {
+			go c.confirmUploads()
 		}
 		if c.hasRead.Swap(false) {
 			silentTicks = 0
@@ -267,7 +283,7 @@ func (s observedSocket) Read(b []byte) (int, error) {
 func (s observedSocket) Write(b []byte) (int, error) {
 	// With TLS, the buffer arrives in records of half its size.
 	if len(b) >= uploadBytesMin/2 {
-		s.owner.isUploading.Store(true)
+		s.owner.largeWrites.Add(1)
 	}
 	return s.Conn.Write(b)
 }

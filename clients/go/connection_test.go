@@ -82,6 +82,19 @@ func TestReleaseClosesItsSideOfTheStream(t *testing.T) {
 	check(t, <-result)
 }
 
+func TestResumedLockAnnouncesItsConfirmations(t *testing.T) {
+	cluster := startFakeCluster(t)
+	locks := startLock(t, cluster.connect(Config{}))
+	call := cluster.grantLock(5, 0)
+	call.confirm(t, time.Hour/2)
+	receive(t, locks)
+	call.end <- status.Error(codes.Unavailable, "stopping")
+	var request gatewaypb.LockRequest
+	cluster.nextCall(&request)
+	expect(t, request.GetAcquire().ResumeToken, 5)
+	expect(t, request.GetAcquire().WillConfirm, true)
+}
+
 func TestDistantDeadlinesAreNotSent(t *testing.T) {
 	cluster := startFakeCluster(t)
 	client := cluster.connect(Config{})
@@ -188,4 +201,42 @@ func (s bufferedSocket) drain(ctx context.Context, link io.Writer) {
 			return
 		}
 	}
+}
+
+// droppingSocket discards its writes once isDropping is set, like a firewall that has forgotten the flow.
+type droppingSocket struct {
+	net.Conn
+	isDropping *atomic.Bool
+}
+
+func (s droppingSocket) Write(b []byte) (int, error) {
+	if s.isDropping.Load() {
+		return len(b), nil
+	}
+	return s.Conn.Write(b)
+}
+
+func TestFinishedUploadDoesNotExcuseLaterSilence(t *testing.T) {
+	cluster := startFakeCluster(t)
+	var isDropping, hasSocket atomic.Bool
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		if err == nil && address == cluster.stores[0].Address && !hasSocket.Swap(true) {
+			socket = droppingSocket{socket, &isDropping}
+		}
+		return socket, err
+	}
+	client := cluster.connect(Config{Dialer: dial})
+	put := func(size int) <-chan error {
+		return start(func() error { _, err := client.Put(t.Context(), "a", make([]byte, size)); return err })
+	}
+	upload := put(4 * uploadBytesMin)
+	cluster.nextOp().succeed()
+	check(t, receive(t, upload))
+	conn := must(client.stores.chooseFor(&route{leader: 1}, 0).connect(t.Context(), time.Now().Add(patience)))
+	eventually(t, func() bool { return !conn.isUploading() })
+	isDropping.Store(true)
+	put(1)
+	receive(t, conn.ctx.Done())
+	expect(t, strings.HasPrefix(context.Cause(conn.ctx).Error(), "no response"), true)
 }

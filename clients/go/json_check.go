@@ -5,7 +5,10 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
+	"sync"
 	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
 )
 
 // checkLossless rejects a value that encoding/json has changed without an error. That package replaces invalid
@@ -87,11 +90,33 @@ func findLossInStruct(v reflect.Value, depth int) *Error {
 			}
 		}
 	}
-	// Within another value, an unused field such as a mutex loses nothing.
-	if hasExportedField || v.Type().Size() == 0 || depth > 0 && v.IsZero() {
+	if hasExportedField || !holdsData(v, depth > 0) {
 		return nil
 	}
 	return invalidArgument("value", "CODEC", "%v has no exported fields, so JSON would lose its content: pass a []byte, or add a MarshalJSON method", v.Type())
+}
+
+// holdsData says whether a value has content that a reader would miss. The state of a mutex is not content, and
+// neither is the bookkeeping of an empty protobuf message. Within another value, an unused field loses nothing.
+func holdsData(v reflect.Value, isNested bool) bool {
+	t := v.Type()
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	switch {
+	case t.PkgPath() == "sync" && t != reflect.TypeFor[sync.Map](), v.Type().Size() == 0:
+		return false
+	case v.Kind() != reflect.Struct:
+		return !isNested || !v.IsZero()
+	case v.CanAddr() && v.CanInterface() && reflect.PointerTo(t).Implements(reflect.TypeFor[proto.Message]()):
+		return proto.Size(v.Addr().Interface().(proto.Message)) > 0
+	}
+	for i := range v.NumField() {
+		if holdsData(v.Field(i), isNested) {
+			return true
+		}
+	}
+	return false
 }
 
 // isOmitted says whether a field, or a struct that embeds it, has the tag `json:"-"`.

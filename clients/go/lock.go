@@ -231,7 +231,7 @@ func (l *Lock) extend(until time.Time) {
 // resume opens a new stream for the lock, preferably not at the store with the id last.
 func (l *Lock) resume(ctx context.Context, last uint64) (stream *lockStream, e *Error) {
 	request := &gatewaypb.AcquireLock{Keyspace: l.client.config.Keyspace, Name: l.name, ResumeToken: l.token}
-	request.TtlMs = uint32(l.ttl.Milliseconds())
+	request.TtlMs, request.WillConfirm = uint32(l.ttl.Milliseconds()), true
 	e, _ = l.client.failOver(ctx, last, func(target *store, conn *connection) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, max(l.attemptTimeout(), time.Second))
 		defer cancel()

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 func TestValuesKeepTheirKind(t *testing.T) {
@@ -69,6 +71,40 @@ func TestValuesThatJSONWouldChangeAreRejected(t *testing.T) {
 		_, err := encodeValue(value)
 		check(t, err)
 	}
+}
+
+func TestValuesWhoseHiddenStateIsNoDataAreAccepted(t *testing.T) {
+	type guard struct {
+		mutex sync.Mutex
+		cache []byte
+	}
+	record := &struct {
+		Name   string
+		Mutex  sync.Mutex
+		Shared *sync.RWMutex
+		Once   sync.Once
+		Group  sync.WaitGroup
+		Guard  guard
+		Empty  *emptypb.Empty
+		Map    sync.Map
+	}{Shared: new(sync.RWMutex), Empty: new(emptypb.Empty)}
+	record.Mutex.Lock()
+	record.Shared.RLock()
+	record.Once.Do(func() {})
+	record.Group.Add(1)
+	record.Guard.mutex.Lock()
+	record.Empty.Reset()
+	for _, value := range []any{record, record.Empty, &struct{ sync.Mutex }{}} {
+		_, err := encodeValue(value)
+		check(t, err)
+	}
+	record.Guard.cache = []byte("a")
+	_, err := encodeValue(record)
+	expectError(t, err, ErrInvalidArgument)
+	record.Guard.cache = nil
+	record.Map.Store("a", 1)
+	_, err = encodeValue(record)
+	expectError(t, err, ErrInvalidArgument)
 }
 
 func TestNilSlicesDoNotRestrictARange(t *testing.T) {
