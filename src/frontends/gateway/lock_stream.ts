@@ -19,7 +19,8 @@ import { decodeLockName } from './write_plan.js';
  * Otherwise it leaves the lock to expire, which also lets the caller resume it at another store.
  *
  * An open stream does not show that its caller is working either: a proxy or the caller's gRPC library may be
- * answering the pings. The lock of a caller that confirms is therefore renewed only by its confirmations.
+ * answering the pings. With `will_confirm`, the lock is therefore renewed only by confirmations. Other
+ * callers may confirm rarely or never, so the store renews their locks.
  */
 export async function* holdLock(
   call: GatewayCall,
@@ -35,7 +36,7 @@ export async function* holdLock(
   const { lease } = lock;
   const token = revisionNumber(lock.token);
   let isPromised = first.value.resumeToken !== 0;
-  if (isPromised || first.value.willConfirm) lease.stopRenewing();
+  if (first.value.willConfirm) lease.stopRenewing();
   const lose = (): void => call.abort(lostError((lock.signal.reason as Error).message));
   lock.signal.addEventListener('abort', lose);
   try {
@@ -48,7 +49,6 @@ export async function* holdLock(
       }
       isPromised = request.$case === 'confirm';
       if (!isPromised) return;
-      lease.stopRenewing();
       await within(scope.runtime, Math.min(lease.ttl * renewalWaitShare, renewalWaitMsMax), lease.renewIfDue());
       call.signal.throwIfAborted();
       yield { token, validForMs: Math.floor(lease.remainingMs), heartbeat: false };

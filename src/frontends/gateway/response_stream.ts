@@ -2,10 +2,10 @@ import type { Writable } from 'node:stream';
 import type { TimerHandle } from '../../base/runtime.js';
 import type { BufferMeter } from '../../client/core/raw_types.js';
 import { SkerryError } from '../../client/errors.js';
-import { resetCall } from '../../net/transport/port/http2_sessions.js';
+import { resetCall, sliceResponses } from '../../net/transport/port/http2_sessions.js';
 import type { StreamAccount } from '../shared/index.js';
 import type { GatewayCall, GatewayOptions } from './gateway_call.js';
-import { heartbeatMsMax, heartbeatMsMin, responseBytesMax, unreadLingerMs } from './limits.js';
+import { heartbeatMsMax, heartbeatMsMin, responseBytesMax, responseSliceBytes, unreadLingerMs } from './limits.js';
 
 /**
  * The responses of a watch, feed or lock: their backpressure, their heartbeats and the memory that they hold.
@@ -20,6 +20,8 @@ export class ResponseStream {
   /** The responses that were written, and those of them that the connection has accepted. */
   #written = 0;
   #accepted = 0;
+  /** The slices of large responses that the connection has accepted. */
+  #slices = 0;
   #heartbeat: { readonly intervalMs: number; readonly response: object } | null = null;
   /** The next heartbeat, or after close() the end of the wait for the reader. */
   #timer: TimerHandle | null = null;
@@ -30,9 +32,12 @@ export class ResponseStream {
     this.#call = call;
     this.#grpc = grpc;
     this.#sendHeaders = sendHeaders;
+    if (!sliceResponses(grpc, responseSliceBytes, () => this.#slices++)) {
+      options.logger.warn({}, 'cannot observe a stream of grpc-js; a slow reader may be taken for a stalled one');
+    }
     this.#account = options.streams.open({
       source: () => call.client,
-      blockedAt: () => (this.#accepted < this.#written ? this.#accepted : null),
+      blockedAt: () => (this.#accepted < this.#written ? this.#accepted + this.#slices : null),
       check: () => this.#reauthorize(),
       end: (cause, error) => {
         call.abort(error);

@@ -1,8 +1,17 @@
+import { connect } from 'node:http2';
 import t from 'tap';
+import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { codecs } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { lockValueBytesMax } from '../../../src/frontends/gateway/limits.js';
-import { type Change, ChangeType } from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import { OpenStreams } from '../../../src/frontends/shared/index.js';
+import { stalledChecksMax, streamCheckMs } from '../../../src/frontends/shared/limits.js';
+import {
+  type Change,
+  ChangeType,
+  GatewayService,
+  WatchRequest,
+} from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
@@ -89,6 +98,36 @@ t.test('large changes are divided below the default message limit of a gRPC clie
   feed.cancel();
 });
 
+t.test('under memory pressure, a reader that advances within one response is kept until it stalls', async (t) => {
+  const memory = { pressureBytes: 1, bytesMax: Infinity };
+  const streams = new OpenStreams(cluster.connection.runtime ?? nodeRuntime(), () => true, memory);
+  const session = connect(`http://${(await gatewayFor(t, cluster, { streams })).address}`);
+  t.teardown(() => session.destroy());
+  await kv.typed(codecs.bytes).set('large', Buffer.alloc(3_000_000));
+  const { path, requestSerialize } = GatewayService.watch;
+  const request = requestSerialize(WatchRequest.create({ keys: [bytes('large')] }));
+  // A gRPC library would read a whole response at once.
+  const readers = [0, 1].map(() => {
+    const stream = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' });
+    stream.end(Buffer.concat([Buffer.of(0, 0, 0, 0, request.length), request]));
+    return stream[Symbol.asyncIterator]() as AsyncIterator<Buffer, undefined>;
+  });
+  const readSome = async (reader: AsyncIterator<Buffer, undefined>): Promise<void> => {
+    for (let left = 300_000; left > 0;) left -= (await reader.next()).value?.length ?? Infinity;
+  };
+  await Promise.all(readers.map(readSome));
+  const { heldBytes } = streams;
+  for (let check = 0; check < stalledChecksMax + 2; check++) {
+    await cluster.advance(streamCheckMs);
+    await Promise.all(readers.map(readSome));
+  }
+  t.equal(streams.heldBytes, heldBytes);
+  await eventually('a stalled reader is ended', async () => {
+    await cluster.advance(streamCheckMs);
+    return streams.heldBytes < heldBytes || null;
+  });
+});
+
 t.test('a lock is that of kv.lock(), and passes between callers with increasing tokens', async (t) => {
   const name = KeyCodec.whole.encode(['job', 7]);
   const own = await kv.lock(['job', 7]);
@@ -141,12 +180,28 @@ t.test('a confirmed lock outlives its stream for as long as was promised, and ca
 
 t.test('a caller that stops confirming loses its lock within the TTL, although its stream is open', async (t) => {
   const ttlMs = 20_000;
-  const [confirmed, announced] = [first.lock('a', { ttlMs }), first.lock('b', { ttlMs, willConfirm: true })];
+  const options = { ttlMs, willConfirm: true };
+  const [confirmed, announced] = [first.lock('a', options), first.lock('b', options)];
   await Promise.all([confirmed.token(), announced.token()]);
   await confirmed.send('confirm');
   await cluster.advance(ttlMs + 1);
   for (const stream of [confirmed, announced]) await assertRejects(t, stream.next(), lost);
   for (const name of ['a', 'b']) t.equal((await kv.locks.get(name)).value, null);
+});
+
+t.test('without will_confirm, the store also renews a lock that was confirmed or resumed', async (t) => {
+  const ttlMs = 20_000;
+  const stream = first.lock('job', { ttlMs });
+  const token = await stream.token();
+  await stream.send('confirm');
+  await cluster.advance(2 * ttlMs);
+  t.equal((await stream.send('confirm'))?.token, token);
+  stream.cancel();
+  const resumed = second.lock('job', { ttlMs, resumeToken: token });
+  await resumed.token();
+  await cluster.advance(2 * ttlMs);
+  await assertRejects(t, first.lock('job', { noWait: true }).next(), held);
+  t.equal(await resumed.send('release'), null);
 });
 
 t.test('heartbeats begin a stream, fill its silence, and end when a lock is acquired', async (t) => {

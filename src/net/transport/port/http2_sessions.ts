@@ -70,15 +70,40 @@ export function addHttp2Options(server: Server, options: object): boolean {
  * client that does not read. Returns false if the private stream of the call is not found.
  */
 export function resetCall(call: object): boolean {
+  const stream = findStream(call);
+  // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
+  if (stream !== null) realTimers.immediate(() => stream.close(constants.NGHTTP2_CANCEL));
+  return stream !== null;
+}
+
+/**
+ * Sends the large responses of a call in slices, and reports each slice that the connection accepts before
+ * the last one. Node.js reports only the end of a write, so a slow reader would look like a stalled one.
+ * Returns false if the private stream of the call is not found.
+ */
+export function sliceResponses(call: object, sliceBytes: number, onProgress: () => void): boolean {
+  const stream = findStream(call);
+  if (stream === null) return false;
+  // Below the queue of the stream, nothing can come between the slices. grpc-js writes one response at a time.
+  const write = stream._write.bind(stream);
+  stream._write = (chunk: Buffer, encoding, done) => {
+    if (chunk.length <= sliceBytes) return write(chunk, encoding, done);
+    write(chunk.subarray(0, sliceBytes), encoding, (error) => {
+      if (error instanceof Error || stream.closed || stream.destroyed) return done(error);
+      onProgress();
+      stream._write(chunk.subarray(sliceBytes), encoding, done);
+    });
+  };
+  return true;
+}
+
+function findStream(call: object): ServerHttp2Stream | null {
   let inner: unknown = Reflect.get(call, 'call');
   for (; typeof inner === 'object' && inner !== null; inner = Reflect.get(inner, 'nextCall')) {
     const stream = Reflect.get(inner, 'stream') as ServerHttp2Stream | undefined;
-    if (stream === undefined) continue;
-    // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
-    realTimers.immediate(() => stream.close(constants.NGHTTP2_CANCEL));
-    return true;
+    if (stream !== undefined) return stream;
   }
-  return false;
+  return null;
 }
 
 /** Eight digits of a smaller unit cannot overflow. */

@@ -328,9 +328,9 @@ export interface ChangesResponse {
  * it. Cancelling the stream releases the lock, unless it was ever confirmed or was resumed: it then expires
  * after its TTL, so that the holder can resume it. Closing only the sending side has no effect.
  *
- * The store renews a lock by itself only until the caller confirms or resumes it. From then on, only `confirm`
- * renews it, so it expires within its TTL of the last confirmation, even if the stream stays open. Confirm at
- * least four times per TTL.
+ * The store renews a lock while its stream is open, unless `acquire` has `will_confirm`. Then only `confirm`
+ * renews it, so it expires within its TTL of the last confirmation, even if the stream stays open. Such a caller
+ * must confirm at least four times per TTL.
  */
 export interface LockRequest {
   request:
@@ -364,8 +364,8 @@ export interface AcquireLock {
    */
   resumeToken: number;
   /**
-   * If true, the store does not renew the lock by itself, even before the first `confirm`. Set it if the caller
-   * confirms: otherwise a caller that freezes behind a proxy while it waits gets the lock and keeps it.
+   * If true, only `confirm` renews the lock. Set it if the caller confirms regularly, also with `resume_token`.
+   * Otherwise the store renews the lock, and a caller that freezes behind a proxy keeps it.
    */
   willConfirm: boolean;
   /** If not 0, the interval of heartbeats in milliseconds until the lock is acquired. See Gateway. */
