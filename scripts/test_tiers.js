@@ -44,6 +44,10 @@ export const nightlyParts = {
       'tools/salvage/crashes.',
     ],
   },
+  contract: {
+    subject: 'the guarantees of all clients and frontends, with TLS',
+    files: ['contract/tls.'],
+  },
   tools: {
     subject: 'the benchmarks, the playground and the dashboard',
     files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/diagnosis.'],

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
 import { must } from '../../src/base/assert.js';
-import { connect, type Kv, type Lock, SkerryError } from '../../src/client/index.js';
+import { isDeepStrictEqual } from 'node:util';
+import { connect, type Kv, type Lock, type SkerryError } from '../../src/client/index.js';
 import { revisionNumber } from '../../src/client/kv/entry.js';
 import { revisionText } from '../../src/net/wire/row_codec.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
@@ -18,7 +19,7 @@ import { python } from './python_toolchain.js';
 
 export type WorkerKey = string | readonly (string | number | boolean)[];
 
-/** Values are stored as JSON. The handle of a lock is the id of the request that acquired it. */
+/** Values are stored as JSON. The handle of a lock or stream is the id of the request that opened it. */
 export type WorkerRequest = { readonly timeoutMs: number } & (
   | { readonly op: 'get' | 'delete' | 'increment'; readonly key: WorkerKey }
   | { readonly op: 'put'; readonly key: WorkerKey; readonly value: string }
@@ -31,6 +32,15 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
     }
   | { readonly op: 'lock'; readonly key: WorkerKey; readonly ttlMs: number }
   | { readonly op: 'held' | 'unlock'; readonly handle: number }
+  /** These respond after the first batch. A stream is then read only by `next`. */
+  | { readonly op: 'watch'; readonly keys: readonly string[] }
+  | { readonly op: 'watchPrefix' | 'feed'; readonly key: string }
+  /** `next` has the value of the last change in the next batch, or null. */
+  | { readonly op: 'next' | 'cancel'; readonly handle: number }
+  /** Lists the keys from this one on. */
+  | { readonly op: 'list'; readonly key: string }
+  /** Passes an awkward value or bound of the language. `applied` says whether it kept its meaning. */
+  | { readonly op: 'sample'; readonly key: string; readonly name: string }
 );
 
 const workerResponse = z.object({
@@ -40,6 +50,7 @@ const workerResponse = z.object({
   applied: z.boolean().optional(),
   token: z.number().optional(),
   held: z.boolean().optional(),
+  keys: z.array(z.string()).optional(),
   error: z.string().optional(),
   message: z.string().optional(),
   mayBeApplied: z.boolean().optional(),
@@ -48,6 +59,8 @@ export type WorkerResponse = z.infer<typeof workerResponse>;
 
 export interface ClientWorker {
   readonly language: string;
+  /** Only a worker in another process has it. */
+  readonly signal?: (signal: NodeJS.Signals) => void;
   call(request: WorkerRequest): Promise<WorkerResponse>;
   /** @throws Error if the worker has failed */
   close(): Promise<void>;
@@ -72,6 +85,8 @@ export function spawnWorker(language: string, [command = '', ...args]: readonly 
   process.once('exit', kill);
   const pending = new Map<number, (response: WorkerResponse | null) => void>();
   let lastId = 0;
+  // The callback of the write reports a worker that has exited.
+  child.stdin.on('error', () => undefined);
   createInterface({ input: child.stdout }).on('line', (line) => {
     const response = workerResponse.parse(JSON.parse(line));
     must(pending.get(response.id), 'the request of a response')(response);
@@ -84,6 +99,7 @@ export function spawnWorker(language: string, [command = '', ...args]: readonly 
   const exitError = (): Error => new Error(`the ${language} worker exited with ${child.exitCode ?? child.signalCode}`);
   return {
     language,
+    signal: (signal) => void child.kill(signal),
     async call(request) {
       const id = ++lastId;
       const response = await new Promise<WorkerResponse | null>((resolve) => {
@@ -101,28 +117,105 @@ export function spawnWorker(language: string, [command = '', ...args]: readonly 
   };
 }
 
-export class JavaScriptWorker implements ClientWorker {
-  readonly language = 'JavaScript';
-  readonly #kv: Kv;
-  readonly #locks = new Map<number, Lock>();
+/** The failure of a request, as the response describes it. */
+export class WorkerError extends Error {
+  readonly code: string;
+  readonly mayBeApplied: boolean;
+
+  constructor(code: string, message: string, mayBeApplied = false) {
+    super(message);
+    this.code = code;
+    this.mayBeApplied = mayBeApplied;
+  }
+}
+
+export type WorkerResult = Omit<WorkerResponse, 'id'>;
+
+/** The values of a watch or feed, one for each batch. */
+export interface WorkerStream {
+  next(): Promise<string | null>;
+  cancel(): void;
+}
+
+/** A worker in TypeScript. */
+export abstract class LocalWorker implements ClientWorker {
+  abstract readonly language: string;
+  readonly #streams = new Map<number, WorkerStream>();
   #lastId = 0;
 
-  constructor(kv: Kv) {
-    this.#kv = kv;
-  }
-
-  async call(request: WorkerRequest): Promise<WorkerResponse> {
-    const id = ++this.#lastId;
+  async call(request: WorkerRequest, id: number = ++this.#lastId): Promise<WorkerResponse> {
     try {
-      return { id, ...(await this.#run(id, request)) };
-    } catch (error) {
-      if (!(error instanceof SkerryError)) throw error;
-      const mayBeApplied = error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true;
-      return { id, error: error.code, message: error.message, mayBeApplied };
+      if (request.op !== 'next' && request.op !== 'cancel') return { id, ...(await this.run(id, request)) };
+      const stream = must(this.#streams.get(request.handle), 'a stream');
+      if (request.op === 'next') return { id, value: await stream.next() };
+      this.#streams.delete(request.handle);
+      stream.cancel();
+      return { id };
+    } catch (cause) {
+      const error = cause instanceof WorkerError ? cause : this.explain(cause);
+      if (error === null) throw cause;
+      return { id, error: error.code, message: error.message, mayBeApplied: error.mayBeApplied };
     }
   }
 
-  async #run(id: number, request: WorkerRequest): Promise<Omit<WorkerResponse, 'id'>> {
+  abstract close(): Promise<void>;
+
+  protected abstract run(id: number, request: WorkerRequest): Promise<WorkerResult>;
+
+  /** Converts an error of the client. Returns null for any other. */
+  protected abstract explain(error: unknown): WorkerError | null;
+
+  protected async addStream(id: number, stream: WorkerStream): Promise<WorkerResult> {
+    this.#streams.set(id, stream);
+    return { value: await stream.next() };
+  }
+
+  protected unsupported({ op }: WorkerRequest): Error {
+    return new Error(`the ${this.language} worker has no operation ${op}`);
+  }
+}
+
+type AnyChange = { readonly type: string; readonly entry?: { readonly value: unknown } };
+
+const javaScriptSamples: Readonly<Record<string, unknown>> = {
+  'an unpaired surrogate': '\ud800',
+  'a Map': new Map([['a', 1]]),
+  NaN: NaN,
+};
+
+export class JavaScriptWorker extends LocalWorker {
+  readonly language = 'JavaScript';
+  readonly #kv: Kv;
+  readonly #locks = new Map<number, Lock>();
+
+  constructor(kv: Kv) {
+    super();
+    this.#kv = kv;
+  }
+
+  protected explain(error: unknown): WorkerError | null {
+    // The client of a release has its own error class.
+    if (!(error instanceof Error) || error.name !== 'SkerryError') return null;
+    const { code, message, details } = error as Error & Pick<SkerryError, 'code' | 'details'>;
+    return new WorkerError(code, message, code === 'UNDETERMINED' || details['maybeApplied'] === true);
+  }
+
+  #follow<Batch>(
+    id: number,
+    open: (signal: AbortSignal) => AsyncIterable<Batch>,
+    changesOf: (batch: Batch) => readonly AnyChange[],
+  ): Promise<WorkerResult> {
+    const cancelled = new AbortController();
+    const batches = open(cancelled.signal)[Symbol.asyncIterator]();
+    const next = async (): Promise<string | null> => {
+      const batch = await batches.next();
+      if (batch.done === true) throw new WorkerError('CLIENT_CLOSED', 'the stream has ended');
+      return (changesOf(batch.value).at(-1)?.entry?.value as string | undefined) ?? null;
+    };
+    return this.addStream(id, { next, cancel: () => cancelled.abort() });
+  }
+
+  protected async run(id: number, request: WorkerRequest): Promise<WorkerResult> {
     const kv = this.#kv;
     const options = { timeoutMs: request.timeoutMs };
     const findLock = (handle: number): Lock => must(this.#locks.get(handle), 'a lock');
@@ -160,6 +253,33 @@ export class JavaScriptWorker implements ClientWorker {
         await findLock(request.handle).release();
         this.#locks.delete(request.handle);
         return {};
+      case 'watch':
+      case 'watchPrefix': {
+        const what = request.op === 'watch' ? { keys: request.keys } : { prefix: request.key };
+        return this.#follow(
+          id,
+          (signal) => kv.watch(what, { signal }),
+          (changes) => changes,
+        );
+      }
+      case 'feed':
+        return this.#follow(
+          id,
+          (signal) => kv.changes({ prefix: request.key }, { signal }),
+          ({ changes }) => changes,
+        );
+      case 'list': {
+        const keys: string[] = [];
+        for await (const { key } of kv.list({ start: request.key }, options)) keys.push(String(key));
+        return { keys };
+      }
+      case 'sample': {
+        const sample = must(javaScriptSamples[request.name], 'a sample');
+        await kv.set(request.key, sample, options);
+        return { applied: isDeepStrictEqual((await kv.get(request.key, options)).value, sample) };
+      }
+      default:
+        throw this.unsupported(request);
     }
   }
 

@@ -1,15 +1,26 @@
-"""Runs calls for the fault test in test/clients: worker.py PLACEMENT KEYSPACE
+"""Runs calls for the tests in test/clients and test/contract: worker.py PLACEMENT KEYSPACE [blocking]
 
 It reads one JSON request per line from stdin, runs them concurrently, and writes one JSON line for each.
-test/clients/workers.ts defines the requests.
+test/clients/workers.ts defines the requests. SKERRY_TEST_CA, SKERRY_TEST_CERT and SKERRY_TEST_KEY name the
+files for TLS, and SKERRY_TEST_TOKEN holds an access token.
 """
 
 import asyncio
+import copy
 import json
+import math
+import os
+import pickle
 import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 import skerry
+
+LINE_BYTES_MAX = 64 << 20
+THREADS_MAX = 256
 
 
 def to_key(key: Any) -> skerry.Key:
@@ -17,9 +28,21 @@ def to_key(key: Any) -> skerry.Key:
 
 
 class Worker:
-    def __init__(self, kv: skerry.AsyncClient) -> None:
+    """Drives either client. The calls of the blocking one run in threads."""
+
+    def __init__(self, kv: Any) -> None:
         self.kv = kv
-        self.locks: dict[int, skerry.AsyncLock] = {}
+        self.is_blocking = isinstance(kv, skerry.Client)
+        self.threads = ThreadPoolExecutor(THREADS_MAX)
+        self.locks: dict[int, Any] = {}
+        self.lock_threads: dict[int, ThreadPoolExecutor] = {}
+        self.streams: dict[int, Any] = {}
+
+    async def call(self, method: Callable[..., Any], *arguments: Any, thread: Any = None, **options: Any) -> Any:
+        bound = partial(method, *arguments, **options)
+        if self.is_blocking:
+            return await asyncio.get_running_loop().run_in_executor(thread or self.threads, bound)
+        return await bound()
 
     async def respond(self, request: dict[str, Any]) -> None:
         try:
@@ -29,35 +52,56 @@ class Worker:
         print(json.dumps({"id": request["id"], **response}), flush=True)
 
     async def run(self, request: dict[str, Any]) -> dict[str, object]:
-        kv, key = self.kv, to_key(request.get("key", ""))
+        kv, key, call = self.kv, to_key(request.get("key", "")), self.call
         timeout = request["timeoutMs"] / 1000 if "timeoutMs" in request else None
         match request["op"]:
             case "get":
-                entry = await kv.get(key, timeout=timeout)
+                entry = await call(kv.get, key, timeout=timeout)
                 return {"value": entry and entry.value, "revision": entry.revision if entry else 0}
             case "put":
-                return {"revision": await kv.put(key, request["value"], timeout=timeout)}
+                return {"revision": await call(kv.put, key, request["value"], timeout=timeout)}
             case "delete":
-                await kv.delete(key, timeout=timeout)
+                await call(kv.delete, key, timeout=timeout)
                 return {}
             case "increment":
-                return {"value": await kv.increment(key, timeout=timeout)}
+                return {"value": await call(kv.increment, key, timeout=timeout)}
             case "atomic":
-                result = await self.build_atomic(request).commit(timeout=timeout)
+                result = await call(self.build_atomic(request).commit, timeout=timeout)
                 return {"applied": result.applied, "revision": result.revision}
             case "lock":
                 lock = kv.lock(key, ttl=request["ttlMs"] / 1000, timeout=timeout)
-                await lock.acquire()
+                # One thread acquires and releases a lock, as in a `with` block.
+                thread = self.lock_threads[request["id"]] = ThreadPoolExecutor(1)
+                await call(lock.acquire, thread=thread)
                 self.locks[request["id"]] = lock
                 return {"token": lock.token}
             case "held":
                 return {"held": self.locks[request["handle"]].held}
             case "unlock":
-                await self.locks.pop(request["handle"]).release()
+                with self.lock_threads.pop(request["handle"]) as thread:
+                    await call(self.locks.pop(request["handle"]).release, thread=thread)
                 return {}
+            case "watch":
+                return await self.follow(request["id"], kv.watch(*request["keys"]))
+            case "watchPrefix":
+                return await self.follow(request["id"], kv.watch(prefix=key))
+            case "feed":
+                return await self.follow(request["id"], kv.changes(key))
+            case "next":
+                return await self.read(self.streams[request["handle"]])
+            case "cancel":
+                stream = self.streams.pop(request["handle"])
+                await call(stream.close if self.is_blocking else stream.aclose)
+                return {}
+            case "list":
+                found = kv.range(start=key, keys_only=True, timeout=timeout)
+                entries = await call(list, found) if self.is_blocking else [entry async for entry in found]
+                return {"keys": [str(entry.key) for entry in entries]}
+            case "sample":
+                return {"applied": await self.try_sample(key, request["name"])}
         raise ValueError(f"unknown op {request['op']}")
 
-    def build_atomic(self, request: dict[str, Any]) -> skerry.AsyncAtomic:
+    def build_atomic(self, request: dict[str, Any]) -> Any:
         write = self.kv.atomic()
         for check in request.get("checks", ()):
             write.check(to_key(check["key"]), check["revision"])
@@ -67,9 +111,35 @@ class Worker:
             write.increment(to_key(key))
         return write.holding(self.locks[request["holding"]]) if "holding" in request else write
 
+    async def follow(self, handle: int, stream: Any) -> dict[str, object]:
+        self.streams[handle] = stream
+        return await self.read(stream)
 
-async def main(placement: str, keyspace: str) -> None:
-    loop, lines = asyncio.get_running_loop(), asyncio.StreamReader()
+    async def read(self, stream: Any) -> dict[str, object]:
+        batch = await self.call(stream.next)
+        if batch is None:
+            raise skerry.SkerryError("CLIENT_CLOSED", "the stream has ended")
+        changes = batch if isinstance(batch, list) else batch.changes
+        return {"value": changes[-1].entry.value if changes and changes[-1].entry else None}
+
+    async def try_sample(self, key: skerry.Key, name: str) -> bool:
+        """Returns whether a value is the same after it was stored, copied and sent to another process."""
+        value = {"False": False, "infinity": math.inf, "an unpaired surrogate": "\ud800"}[name]
+        await self.call(self.kv.put, key, value)
+        entry = await self.call(self.kv.get, key)
+        copies = [copy.deepcopy(entry), pickle.loads(pickle.dumps(entry)), entry]
+        return all(one.value == value for one in copies)
+
+
+def create_client(placement: str, keyspace: str, is_blocking: bool) -> Any:
+    ca, cert, key, token = (os.environ.get(f"SKERRY_TEST_{name}") or None for name in ("CA", "CERT", "KEY", "TOKEN"))
+    tls = False if ca is None else skerry.Tls(ca=ca, cert=cert, key=key)
+    client_type = skerry.Client if is_blocking else skerry.AsyncClient
+    return client_type(placement, keyspace=keyspace, timeout=60, tls=tls, token=token)
+
+
+async def main(placement: str, keyspace: str, mode: str = "asyncio") -> None:
+    loop, lines = asyncio.get_running_loop(), asyncio.StreamReader(LINE_BYTES_MAX)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     running: set[asyncio.Task[None]] = set()
 
@@ -78,13 +148,18 @@ async def main(placement: str, keyspace: str) -> None:
         if not task.cancelled() and task.exception() is not None:
             sys.exit(f"a request failed: {task.exception()!r}")
 
-    async with skerry.AsyncClient(placement, keyspace=keyspace, timeout=60) as kv:
-        worker = Worker(kv)
-        async for line in lines:
-            task = asyncio.create_task(worker.respond(json.loads(line)))
-            running.add(task)
-            task.add_done_callback(finish)
-    await asyncio.gather(*running)
+    worker = Worker(create_client(placement, keyspace, mode == "blocking"))
+    await worker.call(worker.kv.connect)
+    async for line in lines:
+        task = asyncio.create_task(worker.respond(json.loads(line)))
+        running.add(task)
+        task.add_done_callback(finish)
+    # The usual shutdown of a service: it cancels all other tasks, and then closes its client.
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for other in others:
+        other.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
+    await worker.call(worker.kv.close, thread=ThreadPoolExecutor(1))
 
 
 if __name__ == "__main__":

@@ -19,9 +19,12 @@ import {
 
 type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
 
+/** A proxy for HTTP/2 answers pings in place of a frozen server, but it forwards a call. */
+type LivenessCheck = 'ping' | 'call';
+
 /** Returns a Dial for gRPC channels. They are unencrypted if `tls` is null. */
-export function dialGrpc(runtime: ChannelRuntime, tls: TlsDialler | null = null): Dial {
-  return (address) => new GrpcChannel(address, runtime, tls);
+export function dialGrpc(runtime: ChannelRuntime, tls: TlsDialler | null = null, check: LivenessCheck = 'ping'): Dial {
+  return (address) => new GrpcChannel(address, runtime, tls, check);
 }
 
 /** A gRPC client built directly on node:http2. */
@@ -29,13 +32,15 @@ class GrpcChannel implements RpcChannel {
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
   readonly #tls: TlsDialler | null;
+  readonly #check: LivenessCheck;
   #connection: Connection | null = null;
   #closed = false;
 
-  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, check: LivenessCheck) {
     this.#address = address;
     this.#runtime = runtime;
     this.#tls = tls;
+    this.#check = check;
   }
 
   connected(timeoutMs: number): Promise<string | null> {
@@ -113,7 +118,7 @@ class GrpcChannel implements RpcChannel {
   #currentConnection(): Connection {
     if (this.#connection !== null && (this.#closed || !this.#connection.isExhausted)) return this.#connection;
     this.#connection?.close();
-    this.#connection = new Connection(this.#address, this.#runtime, this.#tls);
+    this.#connection = new Connection(this.#address, this.#runtime, this.#tls, this.#check);
     if (this.#closed) this.#connection.close();
     return this.#connection;
   }
@@ -149,6 +154,7 @@ class Connection {
   readonly ready: Promise<string | null>;
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
+  readonly #check: LivenessCheck;
   readonly #socket: Socket;
   readonly #session: ClientHttp2Session;
   #resolveReady: (problem: string | null) => void = () => undefined;
@@ -161,9 +167,10 @@ class Connection {
   /** Whether the timer waits for the next ping of an idle connection. */
   #isIdle = false;
 
-  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, check: LivenessCheck) {
     this.#address = address;
     this.#runtime = runtime;
+    this.#check = check;
     this.ready = new Promise((resolve) => (this.#resolveReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
     if (!isAddress) this.#reason = 'its address is not host:port';
@@ -313,13 +320,39 @@ class Connection {
     this.#isIdle = this.#calls.size === 0;
     this.#schedule(this.#isIdle ? idlePingIntervalMs : pingIntervalMs, () => {
       this.#isIdle = false;
-      this.#schedule(pingTimeoutMs, () => this.#destroy('no response to a ping'));
+      this.#awaitPong();
       // Node.js may have destroyed the session without having reported it yet.
       if (this.#session.destroyed) return;
-      this.#session.ping((error) => {
+      const onPong = (error: Error | null): void => {
         if (error === null && this.#state === 'open') this.#schedulePing();
-      });
+      };
+      if (this.#check === 'ping') this.#session.ping(onPong);
+      else if (!this.#session.closed) this.#callHealthService(() => onPong(null));
     });
+  }
+
+  /**
+   * The response to a call waits behind all earlier ones, so any byte that arrives extends the wait for it.
+   */
+  #awaitPong(): void {
+    const { bytesRead } = this.#socket;
+    this.#schedule(pingTimeoutMs, () => {
+      if (this.#check === 'call' && this.#socket.bytesRead > bytesRead) this.#awaitPong();
+      else this.#destroy('no response to a ping');
+    });
+  }
+
+  /** Any response counts. A call that fails gets none, and the timeout reports that. */
+  #callHealthService(onResponse: () => void): void {
+    const path = '/grpc.health.v1.Health/Check';
+    const stream = this.#session.request({
+      ':method': 'POST',
+      ':path': path,
+      'content-type': 'application/grpc',
+      te: 'trailers',
+    });
+    stream.on('error', () => undefined).once('response', onResponse);
+    stream.resume().end(frameMessage(Buffer.alloc(0)));
   }
 
   #schedule(delayMs: number, fn: () => void): void {

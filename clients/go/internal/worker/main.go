@@ -3,16 +3,19 @@
 //	worker PLACEMENT_ADDRESSES KEYSPACE
 //
 // It reads one JSON request per line from stdin, runs the requests concurrently, and writes one JSON response
-// per line to stdout. It exits when stdin has ended and all requests have their responses.
-// SKERRY_TEST_CA names a CA file and enables TLS, and SKERRY_TEST_TOKEN holds an access token.
+// per line to stdout. When stdin ends, it closes the client and waits for the remaining responses.
+// SKERRY_TEST_CA names a CA file and enables TLS, SKERRY_TEST_CERT and SKERRY_TEST_KEY name the files of a
+// certificate, and SKERRY_TEST_TOKEN holds an access token. test/clients/workers.ts defines the requests.
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log"
 	"os"
 	"sync"
@@ -23,7 +26,7 @@ import (
 
 type request struct {
 	ID, Handle, Holding *int64
-	Op                  string
+	Op, Name            string
 	// A key is a string, or an array for a tuple.
 	Key              skerry.Key
 	Value            json.RawMessage
@@ -36,7 +39,7 @@ type request struct {
 		Key   skerry.Key
 		Value json.RawMessage
 	}
-	Increments []skerry.Key
+	Increments, Keys []skerry.Key
 }
 
 type response map[string]any
@@ -45,6 +48,16 @@ type worker struct {
 	client *skerry.Client
 	// locks maps the id of a "lock" request to its *skerry.Lock.
 	locks sync.Map
+	// streams maps the id of a request for a watch or feed to its *stream.
+	streams sync.Map
+}
+
+// stream passes on the batches of an iterator only as they are requested.
+type stream struct {
+	cancel context.CancelFunc
+	// batches is closed when the iterator has ended, after err has been set.
+	batches chan skerry.Batch
+	err     error
 }
 
 func main() {
@@ -54,7 +67,7 @@ func main() {
 	config := skerry.Config{Placement: []string{os.Args[1]}, Keyspace: os.Args[2], Token: os.Getenv("SKERRY_TEST_TOKEN")}
 	if ca := os.Getenv("SKERRY_TEST_CA"); ca != "" {
 		var err error
-		if config.TLS, err = skerry.LoadTLS(ca, "", ""); err != nil {
+		if config.TLS, err = skerry.LoadTLS(ca, os.Getenv("SKERRY_TEST_CERT"), os.Getenv("SKERRY_TEST_KEY")); err != nil {
 			log.Fatal(err)
 		}
 	}
@@ -84,10 +97,10 @@ func main() {
 			output.Printf("%s", line)
 		})
 	}
-	running.Wait()
 	if err := client.Close(); err != nil {
 		log.Print(err)
 	}
+	running.Wait()
 }
 
 func (w *worker) respond(r request) response {
@@ -141,8 +154,103 @@ func (w *worker) run(ctx context.Context, r request) (response, error) {
 			return response{}, err
 		}
 		return response{}, nil
+	case "watch", "watchPrefix", "feed":
+		return w.follow(r).next()
+	case "next", "cancel":
+		s, ok := w.streams.Load(*r.Handle)
+		if !ok {
+			return nil, errors.New("the handle is not the id of an open stream")
+		}
+		if r.Op == "next" {
+			return s.(*stream).next()
+		}
+		w.streams.Delete(*r.Handle)
+		s.(*stream).cancel()
+		return response{}, nil
+	case "list":
+		keys, err := w.list(ctx, skerry.Range{Start: r.Key})
+		return response{"keys": keys}, err
+	case "sample":
+		isKept, err := w.trySample(ctx, r.Key, r.Name)
+		return response{"applied": isKept}, err
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func (w *worker) follow(r request) *stream {
+	ctx, cancel := context.WithCancel(context.Background())
+	var batches iter.Seq2[skerry.Batch, error]
+	switch r.Op {
+	case "watch":
+		batches = w.client.Watch(ctx, r.Keys...)
+	case "watchPrefix":
+		batches = w.client.WatchRange(ctx, skerry.Range{Prefix: r.Key})
+	default:
+		batches = w.client.Changes(ctx, skerry.Range{Prefix: r.Key}, skerry.ChangesOptions{})
+	}
+	s := &stream{cancel: cancel, batches: make(chan skerry.Batch)}
+	w.streams.Store(*r.ID, s)
+	go func() {
+		defer close(s.batches)
+		for batch, err := range batches {
+			if s.err = err; err != nil {
+				return
+			}
+			select {
+			case s.batches <- batch:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return s
+}
+
+func (s *stream) next() (response, error) {
+	batch, isOpen := <-s.batches
+	if !isOpen {
+		return response{}, s.err
+	}
+	var value json.RawMessage
+	if count := len(batch.Changes); count > 0 && batch.Changes[count-1].Type == skerry.ChangePut {
+		value = batch.Changes[count-1].Entry.Value.Bytes
+	}
+	return response{"value": value}, nil
+}
+
+func (w *worker) list(ctx context.Context, r skerry.Range) ([]string, error) {
+	keys := []string{}
+	for entry, err := range w.client.List(ctx, r, skerry.ListOptions{KeysOnly: true}) {
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, fmt.Sprint(entry.Key))
+	}
+	return keys, nil
+}
+
+// trySample says whether a value or bound has kept its meaning.
+func (w *worker) trySample(ctx context.Context, key skerry.Key, name string) (bool, error) {
+	var value any
+	var want, got string
+	switch name {
+	case "invalid UTF-8":
+		value, want = "\xff\xfe", "\xff\xfe"
+	case "a buffer":
+		value, want = bytes.NewBufferString("content"), "content"
+	case "a nil bound":
+		if _, err := w.client.Put(ctx, []byte("a"), 1); err != nil {
+			return false, err
+		}
+		keys, err := w.list(ctx, skerry.Range{Start: []byte("a"), End: []byte(nil)})
+		return len(keys) > 0, errors.Join(err, w.client.Delete(ctx, []byte("a")))
+	default:
+		log.Fatalf("unknown sample %q", name)
+	}
+	if _, err := w.client.Put(ctx, key, value); err != nil {
+		return false, err
+	}
+	entry, err := w.client.Get(ctx, key)
+	return entry.Value.Decode(&got) == nil && got == want, err
 }
 
 func (w *worker) get(ctx context.Context, key skerry.Key) (response, error) {

@@ -36,7 +36,7 @@ export function createStoreDial(
     case 'tcp':
       return dialFrames(runtime, createTlsDialler(tls, runtime));
     case 'grpc':
-      return dialGrpc(runtime, createTlsDialler(tls, runtime));
+      return dialGrpc(runtime, createTlsDialler(tls, runtime), 'call');
     default:
       throw invalidArgument('storeProtocol', 'UNKNOWN_VALUE', 'storeProtocol must be tcp or grpc');
   }

@@ -1,0 +1,30 @@
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { pathToFileURL } from 'node:url';
+import type { connect, ConnectOptions } from '../../../src/client/index.js';
+import { JavaScriptWorker, type LocalWorker, type WorkerRequest } from '../../clients/workers.js';
+import type { DriverTarget } from './target.js';
+
+/** Runs a driver in a process of its own, which a scenario can freeze. Its argument is a ProcessSettings. */
+export interface ProcessSettings extends DriverTarget, Pick<ConnectOptions, 'storeProtocol'> {
+  readonly driver: 'JavaScript' | 'gateway';
+  /** The package whose client is tested. */
+  readonly root: string;
+}
+
+async function createWorker(settings: ProcessSettings): Promise<LocalWorker> {
+  const { driver, root, address, ...options } = settings;
+  if (driver === 'gateway') return new (await import('./gateway.js')).GatewayDriver(settings);
+  const client = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as {
+    connect: typeof connect;
+  };
+  return new JavaScriptWorker(await client.connect({ placement: address, connectTimeoutMs: 60_000, ...options }));
+}
+
+const worker = await createWorker(JSON.parse(process.argv[2] ?? '') as ProcessSettings);
+for await (const line of createInterface({ input: process.stdin })) {
+  const request = JSON.parse(line) as WorkerRequest & { readonly id: number };
+  void worker.call(request, request.id).then((response) => process.stdout.write(`${JSON.stringify(response)}\n`));
+}
+// The process exits only if this leaves nothing running.
+await worker.close();

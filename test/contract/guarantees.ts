@@ -1,0 +1,94 @@
+import type { Test } from 'tap';
+import type { EntryPointName } from './entry_points.js';
+import { checkAccess } from './scenarios/access.js';
+import { checkLimits, checkValues } from './scenarios/arguments.js';
+import { checkCancellations, checkSlowLink, checkUnreadStreams } from './scenarios/flow.js';
+import { checkClosing, checkFrozenHolder } from './scenarios/locks.js';
+import { checkOtherCluster } from './scenarios/other_cluster.js';
+import { checkStoreFault } from './scenarios/store_faults.js';
+import type { Stage } from './stage.js';
+
+/**
+ * The contract: what every entry point guarantees. Each row is one scenario on real processes, which all
+ * drivers play concurrently. docs/guarantees.md shows this table.
+ */
+export interface Guarantee {
+  readonly text: string;
+  /** The entry points to which it does not apply, with the reason. */
+  readonly exceptions: Readonly<Partial<Record<EntryPointName, string>>>;
+  /** Those to which it applies only with TLS. */
+  readonly needsTls?: Readonly<Partial<Record<EntryPointName, string>>>;
+  readonly check: (t: Test, stage: Stage, names: readonly EntryPointName[]) => Promise<void>;
+}
+
+const noLocks = 'The protocol has no locks.';
+const clientTimeouts = "Only the client's own timeout or `PING` can detect a frozen server.";
+const needsIdentity = 'Without TLS, a store cannot serve this port once access control is required.';
+
+export const guarantees: readonly Guarantee[] = [
+  {
+    text: 'A client never uses another cluster that has taken over an address.',
+    exceptions: { Redis: 'The protocol does not name a cluster. Give each cluster its own CA or its own tokens.' },
+    check: checkOtherCluster,
+  },
+  {
+    text: 'A watch, feed, lock or waiter at a store that is cut off moves or fails within 10 s.',
+    exceptions: {},
+    check: (t, stage, names) => checkStoreFault(t, stage, names, 'cutOff'),
+  },
+  {
+    text: 'The same holds at a store that is stopping, behind a TCP proxy.',
+    exceptions: {},
+    check: (t, stage, names) => checkStoreFault(t, stage, names, 'stopping'),
+  },
+  {
+    text: 'The same holds at a store that is frozen, behind an HTTP/2 proxy.',
+    exceptions: {
+      Redis: clientTimeouts,
+      'Deno KV': "A watch has keepalives, but Deno's clients do not time out without them.",
+    },
+    check: (t, stage, names) => checkStoreFault(t, stage, names, 'frozen'),
+  },
+  {
+    text: 'Readers that do not read cost a store bounded memory.',
+    exceptions: {},
+    check: checkUnreadStreams,
+  },
+  {
+    text: 'Behind a TCP or HTTP/2 proxy, a healthy holder keeps its lock, and a frozen one loses it within its TTL.',
+    exceptions: { Redis: noLocks, 'Deno KV': noLocks },
+    check: checkFrozenHolder,
+  },
+  {
+    text: 'Keys, values, writes and watches work at their limits. Above them, the error is typed and nothing is applied.',
+    exceptions: {},
+    check: checkLimits,
+  },
+  {
+    text: 'A slow link that makes progress is not dropped.',
+    exceptions: {},
+    check: checkSlowLink,
+  },
+  {
+    text: 'Cancelling many streams does not harm the others.',
+    exceptions: { Redis: 'A subscription ends with a command or with its own connection.' },
+    check: checkCancellations,
+  },
+  {
+    text: 'A value or bound means what the caller passed, or is rejected.',
+    exceptions: {},
+    check: checkValues,
+  },
+  {
+    text: 'Closing and exiting release locks, leave wait queues and never hang.',
+    exceptions: { 'Deno KV': noLocks },
+    check: checkClosing,
+  },
+  // It comes last, because it enables access control.
+  {
+    text: 'A user stores and learns nothing without a grant, also after a revocation. Internal records stay internal.',
+    exceptions: {},
+    needsTls: { Redis: needsIdentity, 'Deno KV': needsIdentity },
+    check: checkAccess,
+  },
+];

@@ -1,0 +1,4 @@
+import t from 'tap';
+import { checkContract, contractOptions } from './contract.js';
+
+await t.test('every entry point keeps the contract with TLS', contractOptions, (t) => checkContract(t, true));
