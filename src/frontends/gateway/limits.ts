@@ -23,7 +23,7 @@ export const deadlineMarginShare = 0.1;
 
 /** The entries in one response. gRPC clients by default reject messages above 4 MiB. */
 export const responseBytesMax = 3 * 1024 * 1024;
-/** A reader that accepts this much of a response has made progress. Each slice takes a write to the socket. */
+/** A reader that accepts this much of a response has made progress. Each slice is a write to the socket. */
 export const responseSliceBytes = 64 * 1024;
 /** What an entry needs in a response besides its keys and its value. */
 export const entryOverheadBytes = 64;

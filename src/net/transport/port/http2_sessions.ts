@@ -84,12 +84,12 @@ export function resetCall(call: object): boolean {
 export function sliceResponses(call: object, sliceBytes: number, onProgress: () => void): boolean {
   const stream = findStream(call);
   if (stream === null) return false;
-  // Below the queue of the stream, nothing can come between the slices. grpc-js writes one response at a time.
+  // Below the stream's queue, nothing can come between the slices. grpc-js writes one response at a time.
   const write = stream._write.bind(stream);
   stream._write = (chunk: Buffer, encoding, done) => {
-    if (chunk.length <= sliceBytes) return write(chunk, encoding, done);
+    if (chunk.length <= sliceBytes) return void write(chunk, encoding, done);
     write(chunk.subarray(0, sliceBytes), encoding, (error) => {
-      if (error instanceof Error || stream.closed || stream.destroyed) return done(error);
+      if (error instanceof Error || stream.closed || stream.destroyed) return void done(error);
       onProgress();
       stream._write(chunk.subarray(sliceBytes), encoding, done);
     });
