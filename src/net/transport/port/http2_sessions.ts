@@ -87,9 +87,15 @@ export function sliceResponses(call: object, sliceBytes: number, onProgress: () 
   // Below the stream's queue, nothing can come between the slices. grpc-js writes one response at a time.
   const write = stream._write.bind(stream);
   stream._write = (chunk: Buffer, encoding, done) => {
-    if (chunk.length <= sliceBytes) return void write(chunk, encoding, done);
+    if (chunk.length <= sliceBytes) {
+      write(chunk, encoding, done);
+      return;
+    }
     write(chunk.subarray(0, sliceBytes), encoding, (error) => {
-      if (error instanceof Error || stream.closed || stream.destroyed) return void done(error);
+      if (error instanceof Error || stream.closed || stream.destroyed) {
+        done(error);
+        return;
+      }
       onProgress();
       stream._write(chunk.subarray(sliceBytes), encoding, done);
     });
