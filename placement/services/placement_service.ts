@@ -38,6 +38,7 @@ import {
   checkRegistration,
   findForeignStoreError,
   findLineageError,
+  mayReclaimAddress,
   findStoreError,
   findTimingError,
   findVersionError,
@@ -83,7 +84,8 @@ export function placementService(member: PlacementMember): PlacementServer {
       // The proposal rejects an unknown store or another directory, whose lineage must not be recorded.
       const isKnown = member.state.stores.get(request.storeId)?.directoryId === request.directoryId;
       const refusal = isKnown ? findLineageError(member, work, request) : null;
-      if (refusal !== null) return { storeId: 0, clusterId: 0, ...refusal };
+      const refused = refusal === null ? null : { storeId: 0, clusterId: 0, ...refusal };
+      if (refused !== null && !mayReclaimAddress(member, work, request)) return refused;
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
       const error = findVersionError(member, storeId, request) ?? findTimingError(member, work, storeId, raftTiming);
@@ -98,7 +100,7 @@ export function placementService(member: PlacementMember): PlacementServer {
         directoryId,
         supportedVersions: storeVersions(request),
       });
-      return { storeId: id, clusterId: member.state.clusterId };
+      return refused ?? { storeId: id, clusterId: member.state.clusterId };
     }),
     allocateIds: atLeader(member, methods.allocateIds, async (request, { caller }) => {
       const { count } = request;

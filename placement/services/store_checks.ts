@@ -4,6 +4,7 @@ import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js'
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import { judgeLineage } from '../../src/model/lineage.js';
 import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
 import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
@@ -52,6 +53,19 @@ export function findLineageError(
   }
   const message = `store ${storeId} has run with another copy of its data directory`;
   return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]), witnessed };
+}
+
+/**
+ * An original whose copy placement has followed stays refused until a peer accepts it. Its peers dial the
+ * recorded address, so it must get that address back once the copy has gone.
+ */
+export function mayReclaimAddress(
+  { state, options }: PlacementMember,
+  { sessions }: LeaderWork,
+  { storeId, address, lineage }: RegisterStoreRequest,
+): boolean {
+  if (lineage === undefined || sessions.has(storeId) || state.stores.get(storeId)?.address === address) return false;
+  return judgeLineage(lineage, options.lineage.stores.recall(storeId)) === 'displaced';
 }
 
 /** A store may register any address, unless another connected store already advertises it. */

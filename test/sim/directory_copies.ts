@@ -21,7 +21,11 @@ class CloneMachine extends StoreMachine {
 }
 
 /** Creates a stopped clone of a store's machine, with its current data and an address of its own. */
-export function cloneStore(cluster: SimCluster, original: StoreMachine, number: number): StoreMachine {
+export function cloneStore(
+  cluster: Pick<SimCluster, 'environment'>,
+  original: StoreMachine,
+  number: number,
+): StoreMachine {
   const clone = new CloneMachine(`clone-${number}:1`, cluster.environment, number);
   clone.networkAlias = firstAlias + number;
   clone.copyIdentity(original);

@@ -4,6 +4,7 @@ import { inspectRaftLog } from '../../src/consensus/log/opening/inspect_log.js';
 import { lineageRunsMax } from '../../src/model/lineage.js';
 import { logDirectory, type Machine, type Storage } from '../../src/testing/machines/machine.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
+import { cloneStore } from '../sim/directory_copies.js';
 
 /** Long enough for a log to advance, and for its witnesses to save that. */
 const witnessedMs = 7_000;
@@ -202,3 +203,20 @@ for (const name of ['runs', 'witnessed']) {
     await untilHealthy();
   });
 }
+
+t.test('a store returns after only placement has followed its clone to another address', async (t) => {
+  const { clock, cluster, member, write, untilHealthy } = await start(t);
+  // The store with the highest id dials no peer.
+  const original = must(cluster.stores.toSorted((a, b) => b.storeId - a.storeId)[0], 'a store');
+  member(0).kill();
+  const clone = cloneStore(cluster, original, 1);
+  await write();
+  original.powerCut();
+  member(0).boot();
+  await clock.until(() => cluster.placementLeader() !== null, 'placement has a leader');
+  clone.onRefused = () => undefined;
+  clone.boot();
+  await clock.until(() => member(0).member?.state.stores.get(original.storeId)?.address === clone.name, 'it moves');
+  clone.kill();
+  await untilHealthy();
+});
