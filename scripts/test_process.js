@@ -11,7 +11,7 @@ import { nextFileLine, usagePrefix } from './test_usage.js';
  * The timeout per file, in seconds. It is long because some tests install packages, which takes minutes on a
  * busy machine. On timeout, tap reports what it is waiting for, and the process is killed shortly afterwards.
  */
-const fileSecondsMax = 1_200;
+const fileSecondsMax = 1_500;
 const killSecondsMax = fileSecondsMax + 30;
 /** The maximum number of lines shown of a failure's diagnostics or of a crashed file's output. */
 const linesShownMax = 40;

@@ -52,6 +52,24 @@ export const nightlyParts = {
     subject: 'the benchmarks, the playground and the dashboard',
     files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/diagnosis.'],
   },
+  commands: {
+    subject: 'further tests of the command, backups and mirrors',
+    files: [
+      ...['debug_bundle', 'kv_with_application', 'lock', 'meta', 'placement_member', 'store_inspect', 'usage'].map(
+        (name) => `tools/cli/${name}.`,
+      ),
+      ...['tools/backup/point_in_time.', 'tools/backup/s3.', 'tools/mirror/faults.', 'store/supervisor/'],
+    ],
+  },
+  load: {
+    subject: 'overload, large values, large keyspaces and many sites',
+    files: [
+      ...['client/core/outcomes.', 'client/core/overload.', 'client/core/routing.', 'client/core/transactions/large.'],
+      ...['frontends/redis/large_', 'frontends/redis/memory_budget.', 'quotas/rate_limit.', 'store/kv/large_values.'],
+      ...['consensus/host/log_full.', 'consensus/log/damage.', 'storage/size_map.', 'storage/rocksdb_readers.'],
+      ...['placement/planning/sim_cases.', 'placement/services/large_keyspace.', 'cluster/hostile.', 'cluster/sites.'],
+    ],
+  },
   seeds: {
     subject: '250 seeds of the simulator',
     files: ['sim/many_seeds.'],
