@@ -30,8 +30,7 @@ import { debugService } from './debug_service.js';
 import { storeMetrics } from './store_metrics.js';
 import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
 import type { ConnectOptions } from '../src/frontends/gateway/index.js';
-import type { Admit } from '../src/frontends/shared/caller.js';
-import { OpenStreams } from '../src/frontends/shared/open_streams.js';
+import type { Admit, OpenStreams } from '../src/frontends/shared/index.js';
 import { gatewayRequestBounds } from '../src/net/transport/limits.js';
 import { GatewayService } from '../src/net/gen/skerry/gateway/v1/gateway.js';
 import { LazyService, type LoadedService } from './lazy_service.js';
@@ -218,7 +217,7 @@ export class StoreServer {
       clients.accept(stream, identity);
     });
     let registry: Registry | null = null;
-    const streams = new OpenStreams(runtime, (id) => id === storeId || transport.isConnected(id));
+    const streams = shareStreams(runtime, (id) => id === storeId || transport.isConnected(id));
     const services = this.#createServices(store, streams, () => registry);
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger, isServing: false });
     await this.#registration.announce(lineage);
@@ -249,7 +248,7 @@ export class StoreServer {
     return this.#lineage;
   }
 
-  #createServices(store: Store, streams: OpenStreams, registry: () => Registry | null): GrpcService[] {
+  #createServices(store: Store, streams: SharedStreams, registry: () => Registry | null): GrpcService[] {
     const { logger, fatal } = this.#options;
     const recovery = {
       store,
@@ -268,13 +267,13 @@ export class StoreServer {
     ];
   }
 
-  async #loadGateway(store: Store, streams: OpenStreams): Promise<LoadedService> {
+  async #loadGateway(store: Store, streams: SharedStreams): Promise<LoadedService> {
     const { Gateway } = await import('../src/frontends/gateway/index.js');
     return new Gateway({
       cluster: () => this.#describeCluster(store),
       clusterId: store.kv.clusterId,
       admit: (caller) => store.access.admit(caller),
-      streams,
+      streams: await streams(),
       runtime: store.clusterRuntime,
       logger: this.#options.logger,
     });
@@ -289,13 +288,14 @@ export class StoreServer {
   }
 
   /** Starts the Redis and Deno KV listeners. */
-  async #startFrontends(store: Store, streams: OpenStreams, { redis, denoKv }: Frontends): Promise<void> {
+  async #startFrontends(store: Store, streams: SharedStreams, { redis, denoKv }: Frontends): Promise<void> {
+    if (redis === null && denoKv === null) return;
     const { config, logger } = this.#options;
     const { redisAddress, denoKvAddress } = config;
     const cluster = this.#describeCluster(store);
     const tls = this.#tls?.accepting ?? null;
     const admit: Admit = (caller) => store.access.admit(caller);
-    const common = { tls, admit, streams, runtime: store.clusterRuntime, logger };
+    const common = { tls, admit, streams: await streams(), runtime: store.clusterRuntime, logger };
     if (redis !== null && redisAddress !== undefined) {
       this.#redis = await redis.start({
         ...common,
@@ -354,6 +354,17 @@ async function loadFrontends({ redisAddress, denoKvAddress }: StoreConfig): Prom
   return {
     redis: redisAddress === undefined ? null : (await import('../src/frontends/redis/index.js')).RedisServer,
     denoKv: denoKvAddress === undefined ? null : (await import('../src/frontends/deno_kv/index.js')).DenoKvServer,
+  };
+}
+
+type SharedStreams = () => Promise<OpenStreams>;
+
+/** The frontends share one account of their streams. Its code is loaded with the first of them. */
+function shareStreams(...args: ConstructorParameters<typeof OpenStreams>): SharedStreams {
+  let streams: OpenStreams | null = null;
+  return async () => {
+    const shared = await import('../src/frontends/shared/index.js');
+    return (streams ??= new shared.OpenStreams(...args));
   };
 }
 

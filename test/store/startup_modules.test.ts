@@ -21,5 +21,5 @@ t.test('a store without frontends does not load the frontends or the client', as
 
 t.test('the check above would notice a loaded frontend', async (t) => {
   await import('../../src/frontends/gateway/index.js');
-  t.strictSame(listOptionalModules(), ['client', 'frontends/gateway']);
+  t.strictSame(listOptionalModules(), ['client', 'frontends/gateway', 'frontends/shared']);
 });
