@@ -70,7 +70,9 @@ for (const release of surfaceReleases) {
       t.ok(before.length > 0, `${release} has ${before.length} ${part}`);
       t.strictSame(findRemoved(before, now[part] ?? []), [], `no ${part} were removed`);
     }
+    // Without `go_package`, Go's generator needed a flag for the path, and that flag overrides the option.
     const isAllowed = (line: string): boolean =>
+      line.includes('option "go_package" changed from ""') ||
       changedMessages[release].some((name) => line.includes(`message "${name}"`));
     t.strictSame(
       findBreakingProtoChanges(root).filter((line) => !isAllowed(line)),
