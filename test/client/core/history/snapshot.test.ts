@@ -6,7 +6,7 @@ import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { mergeFirstTwo, split, until } from './support.js';
 import { readSnapshotIdleMs } from '../../../../src/base/limits.js';
-import { furtherTest, hasAllRounds } from '../../../support/rounds.js';
+import { hasAllRounds } from '../../../support/rounds.js';
 
 const accounts = Array.from({ length: 10 }, (_, i) => `account/${i}`);
 
@@ -145,10 +145,8 @@ await world.test(t, 'wrong use gets a typed error', async (t, kv) => {
   assertMatch(t, await errorOf(kv.snapshot({ signal: AbortSignal.abort() })), { code: 'ABORTED' });
 });
 
-await furtherTest(
-  t,
-  'a snapshot is kept while its client is running, and released after the client crashes',
-  async (t) => {
+if (hasAllRounds) {
+  await t.test('a snapshot is kept while its client is running, and released after the client crashes', async (t) => {
     const runtime = world.newProcess();
     const [crashing, kv] = await world.resolve(
       Promise.all([connect(world.options(runtime)), connect(world.options())]),
@@ -160,5 +158,5 @@ await furtherTest(
     t.equal((await world.resolve(kept.get('shared'))).value, 1);
     await world.resolve(kv.close());
     t.equal(openSnapshots(world), 0, 'closing the client releases it');
-  },
-);
+  });
+}
