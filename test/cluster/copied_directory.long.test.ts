@@ -1,13 +1,12 @@
 import { cpSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/base/config/exit_codes.js';
 import { connect } from '../../src/client/index.js';
 import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { until } from '../placement/support/running_members.js';
-
-t.setTimeout(280_000);
 
 const flags: string[] = [];
 const cluster = await startLocalCluster({ placements: 3, storeFlags: () => flags, placementFlags: flags });
@@ -59,6 +58,8 @@ for (const kind of [cluster.stores, cluster.placements]) {
 }
 
 await t.test('all servers start from copies of different ages with --accept-restore', async (t) => {
+  // A member that lags would form a majority with the old copy, which then needs a recovery of placement.
+  await writeWith(must(cluster.placements[0], 'a member'), cluster.placements);
   await Promise.all(servers.map((server) => server.stop()));
   const [store, member] = [cluster.stores[1], cluster.placements[1]];
   if (store === undefined || member === undefined) throw new Error('three servers');
