@@ -24,7 +24,7 @@ void t.test('histories of an atomic register are linearizable', async () => {
       const { verdict } = checkHistory(runRegister(run));
       if (verdict.kind !== 'ok') throw new Error(JSON.stringify(verdict, null, 1));
     }),
-    { numRuns: rounds(500) },
+    { numRuns: 500 },
   );
 });
 
@@ -36,7 +36,7 @@ void t.test('the search agrees with the definition on small histories of every k
       seen[verdict.kind]++;
       return (verdict.kind === 'ok') === isLinearizable(history);
     }),
-    { numRuns: rounds(4000) },
+    { numRuns: 4000 },
   );
   t.ok(seen.ok > 200 && seen.violation > 200, `both verdicts were drawn often: ${JSON.stringify(seen)}`);
   t.equal(seen.unknown, 0);
@@ -62,7 +62,7 @@ void t.test('a register history with one read changed gets the verdict that the 
       seen[verdict.kind]++;
       return (verdict.kind === 'ok') === isLinearizable(history);
     }),
-    { numRuns: rounds(1500) },
+    { numRuns: 1500 },
   );
   t.ok(seen.ok > 100 && seen.violation > 100, `both verdicts were drawn often: ${JSON.stringify(seen)}`);
 });
@@ -76,7 +76,7 @@ void t.test('zones, search and definition agree on registers of unique values', 
       seen[zones]++;
       return zones === checkKey('k', history).verdict.kind && (zones === 'ok') === isLinearizable(history);
     }),
-    { numRuns: rounds(6000) },
+    { numRuns: 6000 },
   );
   t.ok(seen.ok > 300 && seen.violation > 300, `both verdicts were drawn often: ${JSON.stringify(seen)}`);
 });
@@ -98,7 +98,7 @@ void t.test('zones and search agree on long register histories with a read chang
       seen[zones]++;
       return zones === checkKey('k', history).verdict.kind;
     }),
-    { numRuns: rounds(300) },
+    { numRuns: 300 },
   );
   t.ok(seen.ok > 3 && seen.violation > 50, `both verdicts were drawn: ${JSON.stringify(seen)}`);
 });

@@ -8,7 +8,6 @@ import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import type { Fixture } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
-import { rounds } from '../support/rounds.js';
 
 const cached = (inner: Engine): CachedEngine => new CachedEngine(inner, cacheBytesMin);
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
@@ -216,7 +215,7 @@ void t.test('random writes, reads, range deletes and delayed replies match an un
       hits += engine.cacheStats.hits;
       return (await Promise.all(reads)).every((right) => right);
     }),
-    { numRuns: rounds(150) },
+    { numRuns: 150 },
   );
   t.ok(hits > 1_000, 'the cache was in use');
 });
