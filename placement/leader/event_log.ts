@@ -14,6 +14,7 @@ const eventSchema = z.object({
   text: z.string(),
   storeIds: z.array(z.number()),
   shardId: z.number(),
+  user: z.string().optional(),
 });
 const pageSchema = z.object({ number: z.int(), events: z.array(eventSchema) });
 type EventPage = z.output<typeof pageSchema>;
@@ -40,8 +41,10 @@ export class EventLog {
     this.#queue = new LogQueue({ ...toLog, toCommand, itemsPerCommandMax: 1, backlogMax: eventBacklogMax });
   }
 
-  add(kind: EventKind, text: string, { storeIds = [], shardId = 0 }: Partial<ClusterEvent> = {}): void {
-    const event = { timeMs: Math.round(this.#wallMs()), kind, text: text.slice(0, eventTextMax), storeIds, shardId };
+  /** `user` is the name of the user who requested the change, if there is one. */
+  add(kind: EventKind, text: string, { storeIds = [], shardId = 0, user = '' }: Partial<ClusterEvent> = {}): void {
+    const timeMs = Math.round(this.#wallMs());
+    const event = { timeMs, kind, text: text.slice(0, eventTextMax), storeIds, shardId, ...(user !== '' && { user }) };
     const bytes = sizeOf(event);
     const last = this.#pages.at(-1);
     let page: EventPage;

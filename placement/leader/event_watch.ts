@@ -14,12 +14,22 @@ const stateTexts: Readonly<Partial<Record<StoreState, string>>> = {
   [StoreState.TOMBSTONE]: 'has left the cluster',
 };
 
+/** What a request changes. A member has no id before it is added, so its address can stand for it. */
+type Subject = `${'store' | 'member' | 'shard'} ${number}` | `${'keyspace' | 'member at'} ${string}`;
+
+interface Request {
+  readonly user: string;
+  readonly subjects: ReadonlySet<Subject>;
+}
+
 /** Turns the changes that the leader observes into events. */
 export class EventWatch {
   readonly #view: ClusterView;
   readonly #log: EventLog;
   readonly #stores = new Map<number, { readonly state: StoreState; readonly version: string }>();
   readonly #keyspaces = new Map<number, string>();
+  /** The requests whose commands are being proposed, in the order in which these will be applied. */
+  readonly #requests = new Set<Request>();
   #activeVersion: number;
 
   constructor(view: ClusterView, log: EventLog) {
@@ -32,6 +42,17 @@ export class EventWatch {
     this.#activeVersion = clusterVersion.active;
   }
 
+  /** Runs `propose`, and names the user in the events that its commands cause for these subjects. */
+  async onBehalfOf<T>(user: string, subjects: readonly Subject[], propose: () => Promise<T>): Promise<T> {
+    const request = { user, subjects: new Set(subjects) };
+    this.#requests.add(request);
+    try {
+      return await propose();
+    } finally {
+      this.#requests.delete(request);
+    }
+  }
+
   /** Call it periodically, because a store's state also changes as time passes. */
   checkStores(): void {
     for (const store of this.#view.state.stores.all()) this.#checkStore(store);
@@ -41,19 +62,22 @@ export class EventWatch {
     const { stores, keyspaces, recoveries, members, clusterVersion } = this.#view.state;
     for (const storeId of changes.stores) {
       const store = stores.get(storeId);
-      if (store !== undefined) this.#checkStore(store);
+      const user = this.#findUser(`store ${storeId}`);
+      if (store !== undefined) this.#checkStore(store, user);
       else if (this.#stores.delete(storeId))
-        this.#log.add('store', `store ${storeId} was removed`, { storeIds: [storeId] });
+        this.#log.add('store', `store ${storeId} was removed`, { storeIds: [storeId], user });
     }
     for (const keyspaceId of changes.keyspaces) {
       const keyspace = keyspaces.get(keyspaceId);
       const known = this.#keyspaces.get(keyspaceId);
       if (keyspace === undefined && known !== undefined) {
         this.#keyspaces.delete(keyspaceId);
-        this.#log.add('keyspace', `keyspace ${known} was dropped`);
+        this.#log.add('keyspace', `keyspace ${known} was dropped`, { user: this.#findUser(`keyspace ${known}`) });
       } else if (keyspace !== undefined && keyspace.phase !== 'planning' && known === undefined) {
         this.#keyspaces.set(keyspaceId, keyspace.name);
-        this.#log.add('keyspace', `keyspace ${keyspace.name} was created`);
+        this.#log.add('keyspace', `keyspace ${keyspace.name} was created`, {
+          user: this.#findUser(`keyspace ${keyspace.name}`),
+        });
       }
     }
     for (const shardId of changes.recoveries) {
@@ -63,13 +87,15 @@ export class EventWatch {
         this.#log.add('recovery', `shard ${shardId} is recovered from store ${storeId}`, {
           shardId,
           storeIds: [storeId],
+          user: this.#findUser(`shard ${shardId}`),
         });
     }
     for (const memberId of changes.members) {
       const member = members.get(memberId);
       const text =
         member === undefined ? 'was removed' : `at ${member.address} is ${member.leaving ? 'leaving' : 'a member'}`;
-      this.#log.add('placement', `placement member ${memberId} ${text}`);
+      const user = this.#findUser(member?.leaving === false ? `member at ${member.address}` : `member ${memberId}`);
+      this.#log.add('placement', `placement member ${memberId} ${text}`, { user });
     }
     if (clusterVersion.active === this.#activeVersion) return;
     this.#activeVersion = clusterVersion.active;
@@ -78,7 +104,7 @@ export class EventWatch {
 
   operatorFinished({ plan, state, reason }: Operator): void {
     const { adds, removes, leaderTo } = computePlanEffect(plan);
-    const { shardId, kind, source } = plan;
+    const { shardId, kind, source, user } = plan;
     // Automatic leader transfers are so frequent that they would displace the other events.
     if (source !== 'admin' && plan.steps.every((step) => step.kind === 'transferLeader')) return;
     const targets = adds.length + removes.length === 0 && leaderTo !== 0 ? [leaderTo] : adds;
@@ -86,17 +112,21 @@ export class EventWatch {
     const to = targets.length === 0 ? '' : ` to store ${targets.join(', ')}`;
     const outcome = state === 'success' ? '' : `; it ended as ${state}: ${reason}`;
     const text = `shard ${shardId}: ${kind}${from}${to} (${plan.reason})${outcome}`;
-    this.#log.add('shard', text, { shardId, storeIds: [...removes, ...targets] });
+    this.#log.add('shard', text, { shardId, storeIds: [...removes, ...targets], user });
   }
 
-  #checkStore(store: StoreRecord): void {
+  #findUser(subject: Subject): string {
+    return [...this.#requests].find(({ subjects }) => subjects.has(subject))?.user ?? '';
+  }
+
+  #checkStore(store: StoreRecord, user = ''): void {
     const { storeId, address, version } = store;
     const before = this.#stores.get(storeId);
     const state = this.#view.storeState(store);
     if (before?.state === state && before.version === version) return;
     this.#remember(store);
     const add = (kind: 'store' | 'upgrade', text: string): void =>
-      this.#log.add(kind, `store ${storeId} ${text}`, { storeIds: [storeId] });
+      this.#log.add(kind, `store ${storeId} ${text}`, { storeIds: [storeId], user });
     if (before === undefined) add('store', `has joined at ${address}`);
     else if (before.state !== state) add('store', stateTexts[state] ?? 'has an unknown state');
     if (before !== undefined && before.version !== version)

@@ -97,6 +97,7 @@ export class LeaderWork {
   readonly view: ClusterView;
   readonly settings: ClusterSettings;
   readonly events: EventLog;
+  readonly eventWatch: EventWatch;
   readonly planner: Planner;
   readonly sessions: StoreSessions;
   readonly allowances: KeyspaceAllowances;
@@ -117,7 +118,6 @@ export class LeaderWork {
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
-  readonly #eventWatch: EventWatch;
   readonly #slowStoreWatch: SlowStoreWatch;
   readonly #journal: OperatorJournal;
   readonly #scrubResults: LogQueue<ScrubResult>;
@@ -150,7 +150,7 @@ export class LeaderWork {
       failed: (error: unknown) => this.#onFailure(error, 'could not write to the placement log; retrying'),
     };
     this.events = new EventLog(state().metadata, wallMs, toLog);
-    this.#eventWatch = new EventWatch(this.view, this.events);
+    this.eventWatch = new EventWatch(this.view, this.events);
     this.#slowStoreWatch = new SlowStoreWatch(this.view, this.events, toLog);
     this.#descriptors = new LogQueue({
       ...toLog,
@@ -312,7 +312,7 @@ export class LeaderWork {
       }
     }
     if (changes.metadata.has(settingsKey)) this.#applySettings();
-    this.#eventWatch.stateChanged(changes);
+    this.eventWatch.stateChanged(changes);
     if (changes.access) this.sessions.accessChanged();
     if (changes.clusterVersion) this.sessions.versionChanged();
     if (changes.clusterVersion || changes.stores.size + changes.keyspaces.size > 0) this.sessions.rankingsChanged();
@@ -388,7 +388,7 @@ export class LeaderWork {
     this.scrubber.tick();
     this.drains.tick();
     this.recovery.tick();
-    this.#eventWatch.checkStores();
+    this.eventWatch.checkStores();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.flush();
     this.#tombstoneDrainedStores();
     if (this.#options.settings.openAccess === true && this.view.state.access.rules.required) this.#openAccess();
@@ -483,7 +483,7 @@ export class LeaderWork {
     const { operatorId, state, reason } = operator;
     this.#options.logger.info({ operatorId, shardId, kind, state, reason }, 'operator finished');
     this.#journal.append(operator);
-    this.#eventWatch.operatorFinished(operator);
+    this.eventWatch.operatorFinished(operator);
     this.#options.notifyWaiters();
   }
 

@@ -19,6 +19,8 @@ export interface OperatorPlan {
   readonly source: OperatorSource;
   readonly steps: readonly Step[];
   readonly reason: string;
+  /** The administrator who requested the change, if the name is known. */
+  readonly user?: string | undefined;
 }
 
 /**

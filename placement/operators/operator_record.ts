@@ -19,6 +19,7 @@ export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): Operato
     kind: plan.kind,
     source: plan.source,
     planReason: plan.reason,
+    ...(plan.user !== undefined && { user: plan.user }),
     steps: plan.steps.map((step) =>
       step.kind === 'splitShard' ? { ...step, splitKey: step.splitKey.toString('hex') } : step,
     ),
@@ -37,8 +38,15 @@ export function fromRecord(record: OperatorRecord, { nowMs, wallMs }: Clocks): O
   if (record.format > operatorRecordFormat || steps.length !== record.steps.length) return null;
   // The wall clocks of two members may differ, so clamp times that lie in the future.
   const since = (atWallMs: number): number => nowMs - Math.max(0, wallMs - atWallMs);
-  const { shardId, kind } = record;
-  const plan = { shardId, kind, source: record.source as OperatorSource, steps, reason: record.planReason };
+  const { shardId, kind, user } = record;
+  const plan = {
+    shardId,
+    kind,
+    source: record.source as OperatorSource,
+    steps,
+    reason: record.planReason,
+    ...(user !== undefined && { user }),
+  };
   return {
     ...newOperator(record.operatorId, plan, nowMs),
     createdAtMs: since(record.createdAtWallMs),

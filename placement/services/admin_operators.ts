@@ -154,9 +154,14 @@ function toOperatorError(
 }
 
 /** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */
-async function begin({ member, work }: LeaderContext, shard: ShardRecord, change: RequestedChange): Promise<Operator> {
+async function begin(
+  { member, work, caller }: LeaderContext,
+  shard: ShardRecord,
+  change: RequestedChange,
+): Promise<Operator> {
   const { controller } = work.planner;
-  const admission = controller.admit(change.plan, 'record');
+  const { user } = caller.author;
+  const admission = controller.admit({ ...change.plan, ...(user !== '' && { user }) }, 'record');
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
   const target = change.target === undefined ? null : normalizeTarget(member, shard, change.target);
@@ -180,7 +185,11 @@ export async function cancelOperator(
   wait: boolean,
 ): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
   const { member, work } = ctx;
-  const operator = work.planner.controller.cancel(operatorId, 'canceled by request');
+  const { user } = ctx.caller.author;
+  const operator = work.planner.controller.cancel(
+    operatorId,
+    `canceled by ${user === '' ? 'request' : `user ${user}`}`,
+  );
   if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
   await member.proposer.propose({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] });
   return awaitOutcome(ctx, operator, wait, 'canceled');

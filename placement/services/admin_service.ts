@@ -49,9 +49,11 @@ export function adminService(member: PlacementMember): AdminServer {
   const methods = AdminService;
   return {
     createKeyspace: atLeader(member, methods.createKeyspace, (request, ctx) => makeKeyspace(ctx, request)),
-    dropKeyspace: atLeader(member, methods.dropKeyspace, async ({ name }) => {
+    dropKeyspace: atLeader(member, methods.dropKeyspace, async ({ name }, { work, caller }) => {
       const keyspace = member.state.keyspaces.findNamed(name);
-      await member.proposer.propose({ kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId });
+      await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
+        member.proposer.propose({ kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }),
+      );
       return { keyspace: keyspaceToWire(keyspace) };
     }),
     listKeyspaces: local(member, methods.listKeyspaces, () => ({
@@ -74,7 +76,11 @@ export function adminService(member: PlacementMember): AdminServer {
       const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
       // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
       const keepsDraining = leadersOnly && member.state.stores.find(storeId).state === 'draining';
-      if (!keepsDraining) await member.proposer.propose({ kind: 'setStoreState', storeId, state });
+      if (!keepsDraining) {
+        await ctx.work.eventWatch.onBehalfOf(ctx.caller.author.user, [`store ${storeId}`], () =>
+          member.proposer.propose({ kind: 'setStoreState', storeId, state }),
+        );
+      }
       return { store: storeToWire(member.state.stores.find(storeId), member.state, ctx.work.view) };
     }),
     planDrain: atLeader(member, methods.planDrain, ({ storeId }, ctx) => planDrain(ctx, storeId)),
@@ -181,11 +187,13 @@ async function makeKeyspace(
   ctx: LeaderContext,
   request: CreateKeyspaceRequest,
 ): Promise<{ keyspace: Keyspace | undefined; changes: string[] }> {
-  const { member, until } = ctx;
+  const { member, work, caller, until } = ctx;
   const spec = checkKeyspaceRequest(request, request.policy === undefined ? null : checkPolicy(request.policy));
   checkPolicyFits(member, spec.rules);
   if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
-  const keyspaceId = await createKeyspace(ctx, spec);
+  const keyspaceId = await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${spec.name}`], () =>
+    createKeyspace(ctx, spec),
+  );
   if (request.wait) await until(() => member.state.keyspaces.get(keyspaceId)?.phase === 'ready');
   const keyspace = member.state.keyspaces.get(keyspaceId);
   if (keyspace === undefined) throw new TypedFailure(keyspaceNotFound(spec.name, keyspaceId));
@@ -236,7 +244,7 @@ function planDrain(ctx: LeaderContext, storeId: number): { replicas: number; war
 }
 
 /** Removes a stopped store. The state machine checks that it holds no replicas. */
-async function removeStore({ member, work }: LeaderContext, storeId: number): Promise<object> {
+async function removeStore({ member, work, caller }: LeaderContext, storeId: number): Promise<object> {
   member.state.stores.find(storeId);
   if (!work.view.isWarmedUp()) {
     const message = 'not all stores have reported to this placement leader yet: try again in a few seconds';
@@ -246,6 +254,8 @@ async function removeStore({ member, work }: LeaderContext, storeId: number): Pr
     const message = `store ${storeId} is connected: drain it (skerry store drain ${storeId}), then stop it`;
     rejectPrecondition('STORE_CONNECTED', message);
   }
-  await member.proposer.propose({ kind: 'removeStore', storeId });
+  await work.eventWatch.onBehalfOf(caller.author.user, [`store ${storeId}`], () =>
+    member.proposer.propose({ kind: 'removeStore', storeId }),
+  );
   return {};
 }

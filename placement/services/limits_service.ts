@@ -18,6 +18,7 @@ export async function setLimits(
   const { keyspaceId } = state.keyspaces.findNamed(name);
   requireClusterVersion(state, keyspaceLimitsVersion, 'setting keyspace limits');
   await proposer.propose({ kind: 'setKeyspaceLimits', keyspaceId, storageBytes, requestsPerSecond });
+  ctx.work.events.add('keyspace', `the limits of keyspace ${name} were set`, { user: ctx.caller.author.user });
   return getLimits(ctx, name);
 }
 

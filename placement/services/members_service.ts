@@ -25,7 +25,9 @@ export function membersService(member: PlacementMember): MembersServer {
       // Wait until the initial members are recorded. Otherwise their ids would be allocated again.
       await until(ctx, () => allRecorded(member));
       await checkNotLost(ctx, address);
-      const memberId = await member.proposer.propose({ kind: 'putMember', memberId: 0, address });
+      const memberId = await ctx.work.eventWatch.onBehalfOf(ctx.caller.author.user, [`member at ${address}`], () =>
+        member.proposer.propose({ kind: 'putMember', memberId: 0, address }),
+      );
       const votes = (): boolean => member.groupStatus().confState.voters.includes(memberId);
       if (wait) await until(ctx, votes);
       return { memberId };
@@ -35,7 +37,9 @@ export function membersService(member: PlacementMember): MembersServer {
       const isChecked = !force && member.state.members.get(memberId)?.leaving === false;
       if (isChecked) await ctx.until(() => ctx.work.view.isWarmedUp(), ctx.remainingMs() / 2);
       const { voters } = member.groupStatus().confState;
-      await ctx.work.removals.remove(memberId, { voters, force });
+      await ctx.work.eventWatch.onBehalfOf(ctx.caller.author.user, [`member ${memberId}`], () =>
+        ctx.work.removals.remove(memberId, { voters, force }),
+      );
       if (wait) await until(ctx, () => member.state.members.get(memberId) === undefined);
       return {};
     }),

@@ -20,14 +20,16 @@ import { requireClusterVersion } from './version_check.js';
 
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
 export async function setPolicy(
-  { member, work }: LeaderContext,
+  { member, work, caller }: LeaderContext,
   { keyspace: name, policy, plan }: SetKeyspacePolicyRequest,
 ): Promise<{ changes: string[] }> {
   const keyspace = member.state.keyspaces.findNamed(name);
   const rules = checkPolicy(policy);
   checkPolicyFits(member, rules);
   const changes = planPolicy(work.planner.context(), keyspace.keyspaceId, rules);
-  if (!plan) await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId: keyspace.keyspaceId, rules });
+  if (plan) return { changes };
+  await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId: keyspace.keyspaceId, rules });
+  work.events.add('keyspace', `the policy of keyspace ${name} was set`, { user: caller.author.user });
   return { changes };
 }
 

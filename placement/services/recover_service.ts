@@ -43,7 +43,13 @@ export function recoverService(member: PlacementMember): RecoverServer {
       if (planId !== request.planId) {
         rejectPrecondition('PLAN_CHANGED', `the recovery plan has changed and is now ${planId}: review it again`);
       }
-      await applyPlan(ctx, request.deadStoreIds, plan);
+      const subjects = [
+        ...request.deadStoreIds.map((storeId) => `store ${storeId}` as const),
+        ...plan.recoveries.map(({ record }) => `shard ${record.shardId}` as const),
+      ];
+      await ctx.work.eventWatch.onBehalfOf(ctx.caller.author.user, subjects, () =>
+        applyPlan(ctx, request.deadStoreIds, plan),
+      );
       const inProgress = (): number =>
         plan.recoveries.filter((r) => member.state.recoveries.get(r.record.shardId)).length;
       if (request.wait) await ctx.until(() => inProgress() === 0);

@@ -5,7 +5,7 @@ import { TypedFailure } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
 export async function setSettings(
-  { member, work }: LeaderContext,
+  { member, work, caller }: LeaderContext,
   { values }: SetSettingsRequest,
 ): Promise<{ settings: ClusterSetting[] }> {
   const before = work.settings.list();
@@ -20,7 +20,8 @@ export async function setSettings(
   const settings = work.settings.list();
   for (const [at, { name, value }] of settings.entries()) {
     const old = before[at]?.value;
-    if (name in values && value !== old) work.events.add('settings', `${name} was changed from ${old} to ${value}`);
+    if (!(name in values) || value === old) continue;
+    work.events.add('settings', `${name} was changed from ${old} to ${value}`, { user: caller.author.user });
   }
   return { settings };
 }

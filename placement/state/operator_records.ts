@@ -18,6 +18,8 @@ export interface OperatorRecord {
   readonly source: string;
   /** Why the operator was created. */
   readonly planReason: string;
+  /** The administrator who requested the operator. Earlier releases neither write nor read it. */
+  readonly user?: string;
   readonly steps: readonly unknown[];
   readonly currentStep: number;
   readonly state: string;

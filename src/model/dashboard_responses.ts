@@ -20,9 +20,17 @@ export interface PageResponses {
 
 export interface EventList {
   /** Newest first. */
-  readonly events: readonly { readonly timeMs: number; readonly kind: string; readonly text: string }[];
+  readonly events: readonly EventRow[];
   /** True if the log has older events. */
   readonly more: boolean;
+}
+
+export interface EventRow {
+  readonly timeMs: number;
+  readonly kind: string;
+  readonly text: string;
+  /** The user who requested the change. */
+  readonly user?: string | undefined;
 }
 
 export type Page = keyof PageResponses;

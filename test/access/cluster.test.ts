@@ -208,3 +208,21 @@ t.test('revoking a token affects open connections, and a placement outage does n
   writer.close();
   admin.close();
 });
+
+t.test('events name the user who requested a change, and no user for what placement observes', async (t) => {
+  const { world, admin } = await GuardedWorld.start();
+  const since = (await world.resolve(admin.listEvents())).events;
+  t.ok(since.length > 0 && since.every(({ user }) => user === undefined));
+  await world.resolve(admin.setSettings({ 'pause.balancing': true }));
+  await world.resolve(admin.createKeyspace('other', { wait: true }));
+  await world.resolve(admin.setKeyspaceLimits('other', { requestsPerSecond: 100 }));
+  await world.resolve(admin.dropKeyspace('other'));
+  await world.resolve(admin.releaseShard({ shardId: 1, wait: true }));
+  await world.resolve(admin.drainStore(1, false, true));
+  const { events } = await world.resolve(admin.listEvents());
+  t.strictSame(
+    events.slice(since.length).map(({ kind, user }) => `${kind} by ${user}`),
+    ['settings', 'keyspace', 'keyspace', 'keyspace', 'shard', 'store'].map((kind) => `${kind} by root`),
+  );
+  admin.close();
+});

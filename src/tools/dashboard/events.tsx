@@ -17,6 +17,7 @@ export const events: View<'events'> = {
         columns={[
           { title: 'Time', cell: ({ timeMs }) => dateTime(timeMs) },
           { title: 'Kind', cell: ({ kind }) => kind },
+          { title: 'User', cell: ({ user = '' }) => user },
           { title: 'Event', cell: ({ text }) => text },
         ]}
       />

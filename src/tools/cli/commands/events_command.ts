@@ -19,6 +19,7 @@ export function eventView({ timeMs, ...event }: ClusterEvent): Omit<ClusterEvent
 const columns: readonly Column<ReturnType<typeof eventView>>[] = [
   { title: 'TIME', value: (e) => `${e.time.slice(0, 19)}Z` },
   { title: 'KIND', value: (e) => e.kind },
+  { title: 'USER', value: (e) => e.user ?? '-' },
   { title: 'EVENT', value: (e) => e.text },
 ];
 

@@ -796,6 +796,8 @@ export interface ClusterEvent {
   /** The stores and the shard that the event is about, if any. */
   storeIds: number[];
   shardId: number;
+  /** The user who requested the change. Absent if placement decided it, or if the caller was anonymous. */
+  user?: string | undefined;
 }
 
 /** ListEventsRequest selects events. A field that is empty or 0 selects all. */
@@ -7870,7 +7872,7 @@ export const SetSettingsResponse: MessageFns<SetSettingsResponse> = {
 };
 
 function createBaseClusterEvent(): ClusterEvent {
-  return { timeMs: 0, kind: '', text: '', storeIds: [], shardId: 0 };
+  return { timeMs: 0, kind: '', text: '', storeIds: [], shardId: 0, user: undefined };
 }
 
 export const ClusterEvent: MessageFns<ClusterEvent> = {
@@ -7893,6 +7895,9 @@ export const ClusterEvent: MessageFns<ClusterEvent> = {
     }
     if (message.shardId !== 0) {
       writer.uint32(40).uint64(message.shardId);
+    }
+    if (message.user !== undefined) {
+      writer.uint32(50).string(message.user);
     }
     return writer;
   },
@@ -7960,6 +7965,14 @@ export const ClusterEvent: MessageFns<ClusterEvent> = {
             message.shardId = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7982,6 +7995,7 @@ export const ClusterEvent: MessageFns<ClusterEvent> = {
     message.text = object.text ?? '';
     message.storeIds = object.storeIds?.map((e) => e) || [];
     message.shardId = object.shardId ?? 0;
+    message.user = object.user ?? undefined;
     return message;
   },
 };
