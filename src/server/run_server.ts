@@ -109,7 +109,10 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     const stop = (reason: string): void => closeAndExit(server, reason, log);
     const server = await program.create({ config, explicitSettings, logger, fatal, stop });
     created = server;
-    if (flags['check'] === true) process.exit(exitCodes.ok);
+    if (flags['check'] === true) {
+      process.stderr.write(`${program.name}: the configuration is valid\n`, () => process.exit(exitCodes.ok));
+      return;
+    }
     stopOnSignal(stop, flags['exitOnStdinEnd'] === true);
     await server.start();
     if (closing) return;

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { checkServerIdentity } from 'node:tls';
 import { z } from 'zod';
 import { ConfigError } from '../base/config/config_schema.js';
-import type { ServerRole } from '../model/identity.js';
+import { identityUri, parseIdentity, type ServerRole } from '../model/identity.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
 import { TlsDialler } from '../net/tls/tls_dialler.js';
@@ -117,19 +117,38 @@ export function loadServerTls(
 }
 
 /**
- * Checks that the certificate is valid for the address that clients and peers dial, now and at each reload.
+ * Checks that the certificate has the server's role and is valid for the address that clients and peers dial,
+ * now and at each reload.
  * @throws ConfigError
  */
 export function requireName(tls: ServerTlsSetup | null, address: string): void {
-  const files = tls?.accepting.files;
-  const cert = files?.current().options.cert;
+  if (tls === null) return;
+  const { files, role } = tls.accepting;
+  const { cert } = files.current().options;
   const host = parseHostPort(address)?.host;
-  if (files === undefined || typeof cert !== 'string' || host === undefined) return;
-  files.findCertificateProblem = (text) =>
-    checkServerIdentity(host, new X509Certificate(text).toLegacyObject()) === undefined
-      ? null
-      : `the certificate does not name ${host}, so clients and peers would reject it; ` +
-        `create one that lists this host with skerry cert --hosts`;
+  if (typeof cert !== 'string') return;
+  files.findCertificateProblem = (text) => {
+    const certificate = new X509Certificate(text);
+    return findRoleProblem(certificate, role) ?? (host === undefined ? null : findNameProblem(certificate, host));
+  };
   const problem = files.findCertificateProblem(cert);
   if (problem !== null) throw new ConfigError([`tls.cert: ${problem}`]);
+}
+
+function findRoleProblem({ subjectAltName }: X509Certificate, role: ServerRole): string | null {
+  const identity = parseIdentity(subjectAltName);
+  if (identity.kind === 'server' && identity.role === role) return null;
+  const actual = identity.kind === 'anonymous' ? 'has no identity' : `has the identity ${identityUri(identity)}`;
+  return (
+    `the certificate ${actual}, but other servers require ${identityUri({ kind: 'server', role })}; ` +
+    `use ${role}.pem and ${role}-key.pem of skerry cert`
+  );
+}
+
+function findNameProblem(certificate: X509Certificate, host: string): string | null {
+  if (checkServerIdentity(host, certificate.toLegacyObject()) === undefined) return null;
+  return (
+    `the certificate does not name ${host}, so clients and peers would reject it; ` +
+    'create one that lists this host with skerry cert --hosts'
+  );
 }

@@ -38,6 +38,10 @@ t.test('a server does not start with a certificate that its peers would reject',
     assertThrows(t, () => requireName(ours, address), ConfigError, address);
   }
   requireName(null, '127.0.0.2:4100');
+  const asPlacement = loadServerTls({ tls, insecure: false }, 'placement', nodeRuntime(), silentLogger);
+  assertThrows(t, () => requireName(asPlacement, '127.0.0.1:4100'), {
+    message: /has the identity skerry:\/\/store, but other servers require skerry:\/\/placement/,
+  });
 });
 
 t.test('only addresses of this machine are loopback', async (t) => {

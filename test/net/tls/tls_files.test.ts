@@ -57,7 +57,7 @@ t.test('changed files are loaded once the certificate and the key match', async 
 
 t.test('a server keeps its certificate if the new one does not name it', async (t) => {
   const world = await changing('renamed');
-  requireName({ accepting: { files: world.files } } as ServerTlsSetup, 'localhost:4100');
+  requireName({ accepting: { files: world.files, role: 'store' } } as ServerTlsSetup, 'localhost:4100');
   const before = world.files.current();
   await writeCertificates({ directory: world.at, ...subjects, hosts: ['10.0.0.4'] });
   world.nowMs += 1_000;
