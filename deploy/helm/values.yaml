@@ -94,6 +94,9 @@ tls:
 # Labels each store with the zone of its node, so that replicas are spread across zones. It needs to read nodes.
 zones: true
 
+# The host on which the servers listen. An IPv6-only cluster needs '::', which also accepts IPv4.
+listenHost: 0.0.0.0
+
 # The DNS domain of the Kubernetes cluster, for the names of the Redis and Deno KV services in certificates.
 clusterDomain: cluster.local
 

@@ -1,3 +1,4 @@
+# If one Prometheus scrapes several clusters, give the targets of each a different skerry_cluster label.
 groups:
   - name: skerry
     rules:
@@ -8,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: '{{ $labels.instance }} is down or unreachable' }
       - alert: SkerryPlacementLeaderMissing
-        expr: max(skerry_placement_is_leader) == 0
+        expr: max by (skerry_cluster) (skerry_placement_is_leader) == 0
         for: 30s
         labels: { severity: critical }
         annotations: { summary: 'placement has no leader, so repairs and balancing have stopped' }
@@ -39,9 +40,15 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'a sync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}' }
+      - alert: SkerryStoreUnreachable
+        expr: max by (skerry_cluster, store) (skerry_placement_store_failed_links) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          { summary: '{{ $value }} stores cannot reach store {{ $labels.store }}; run `skerry cluster health`' }
       # The delay covers a brief fault and the shortest stable period after it.
       - alert: SkerryStoreSlow
-        expr: max by (store, cause) (skerry_placement_store_slow) == 1
+        expr: max by (skerry_cluster, store, cause) (skerry_placement_store_slow) == 1
         for: 1m
         labels: { severity: warning }
         annotations: { summary: 'store {{ $labels.store }} is marked as slow; the cause is {{ $labels.cause }}' }
@@ -66,65 +73,65 @@ groups:
         labels: { severity: critical }
         annotations: { summary: 'shards have a time in the future; run `skerry cluster repair-time`' }
       - alert: SkerryReplicasQuarantined
-        expr: max(skerry_placement_quarantined_replicas) > 0
+        expr: max by (skerry_cluster) (skerry_placement_quarantined_replicas) > 0
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'corrupt replicas are quarantined and waiting to be replaced' }
       - alert: SkerryShardsInconsistent
-        expr: max(skerry_placement_inconsistent_shards) > 0
+        expr: max by (skerry_cluster) (skerry_placement_inconsistent_shards) > 0
         labels: { severity: critical }
         annotations: { summary: 'replicas of a shard differ; run `skerry shard verify`' }
       - alert: SkerryShardsWithoutLeader
-        expr: max(skerry_placement_shards_without_leader) > 0
+        expr: max by (skerry_cluster) (skerry_placement_shards_without_leader) > 0
         for: 30s
         labels: { severity: critical }
         annotations: { summary: '{{ $value }} shards have no leader, so their keys are unavailable' }
       # The delay covers the restart of a store.
       - alert: SkerryShardsUnderReplicated
-        expr: max(skerry_placement_shards_under_replicated) > 0
+        expr: max by (skerry_cluster) (skerry_placement_shards_under_replicated) > 0
         for: 10m
         labels: { severity: warning }
         annotations: { summary: '{{ $value }} shards have fewer healthy voters than required' }
       - alert: SkerryRepairBlocked
-        expr: max(skerry_placement_shards_blocked) > 0
+        expr: max by (skerry_cluster) (skerry_placement_shards_blocked) > 0
         for: 15m
         labels: { severity: critical }
         annotations: { summary: 'shards have waited for a repair for 15 minutes' }
       - alert: SkerryKeyspaceNearQuota
-        expr: max by (keyspace) (skerry_placement_keyspace_quota_used_bytes / skerry_placement_keyspace_quota_bytes) >= 0.8 < 1
+        expr: max by (skerry_cluster, keyspace) (skerry_placement_keyspace_quota_used_bytes / skerry_placement_keyspace_quota_bytes) >= 0.8 < 1
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'keyspace {{ $labels.keyspace }} uses {{ $value | humanizePercentage }} of its quota' }
       - alert: SkerryKeyspaceAtQuota
-        expr: max by (keyspace) (skerry_placement_keyspace_quota_used_bytes / skerry_placement_keyspace_quota_bytes) >= 1
+        expr: max by (skerry_cluster, keyspace) (skerry_placement_keyspace_quota_used_bytes / skerry_placement_keyspace_quota_bytes) >= 1
         labels: { severity: critical }
         annotations: { summary: 'keyspace {{ $labels.keyspace }} is at its quota and rejects writes that add data' }
       - alert: SkerryKeyspaceThrottled
-        expr: sum by (keyspace) (rate(skerry_keyspace_limit_rejections_total{limit="rate"}[5m])) > 0
+        expr: sum by (skerry_cluster, keyspace) (rate(skerry_keyspace_limit_rejections_total{limit="rate"}[5m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations: { summary: 'keyspace {{ $labels.keyspace }} is throttled by its rate limit' }
       - alert: SkerryBackupFailed
-        expr: max(skerry_placement_backups_failed) > 0
+        expr: max by (skerry_cluster) (skerry_placement_backups_failed) > 0
         labels: { severity: warning }
         annotations: { summary: 'the last backup failed; run `skerry cluster health` for the cause' }
       # This threshold assumes a daily backup.
       - alert: SkerryBackupOverdue
-        expr: min by (destination) (skerry_placement_backup_age_seconds) > 26 * 3600
+        expr: min by (skerry_cluster, destination) (skerry_placement_backup_age_seconds) > 26 * 3600
         labels: { severity: warning }
         annotations: { summary: 'no backup to {{ $labels.destination }} has succeeded for 26 hours' }
       - alert: SkerryArchiveLagging
-        expr: min by (destination) (skerry_placement_archive_lag_seconds) > 300
+        expr: min by (skerry_cluster, destination) (skerry_placement_archive_lag_seconds) > 300
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'the archive at {{ $labels.destination }} is {{ $value | humanizeDuration }} behind' }
       - alert: SkerryMirrorLagging
-        expr: min by (keyspace) (skerry_placement_mirror_lag_seconds) > 60
+        expr: min by (skerry_cluster, keyspace) (skerry_placement_mirror_lag_seconds) > 60
         for: 2m
         labels: { severity: warning }
         annotations: { summary: 'standby {{ $labels.keyspace }} is {{ $value | humanizeDuration }} behind its source' }
       - alert: SkerryStandbyIncomplete
-        expr: min by (keyspace) (skerry_placement_mirror_incomplete) == 1
+        expr: min by (skerry_cluster, keyspace) (skerry_placement_mirror_incomplete) == 1
         for: 1h
         labels: { severity: warning }
         annotations: { summary: 'standby {{ $labels.keyspace }} cannot be promoted, because its copy is not complete' }

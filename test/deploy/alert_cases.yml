@@ -365,3 +365,27 @@ tests:
     promql_expr_test:
       - { expr: *firing, eval_time: 4m, exp_samples: [] }
       - { expr: *firing, eval_time: 8m, exp_samples: [{ labels: '{alertname="SkerryRequestsTimingOut"}', value: 1 }] }
+
+  - name: SkerryStoreUnreachable
+    interval: 1m
+    input_series: [{ series: 'skerry_placement_store_failed_links{instance="p1",store="3"}', values: 2+0x30 }]
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - labels: 'ALERTS{alertname="SkerryStoreUnreachable",alertstate="firing",severity="critical",store="3"}'
+            value: 1
+
+  - name: a healthy cluster does not hide the alerts of another one
+    interval: 1m
+    input_series:
+      - { series: 'skerry_placement_is_leader{skerry_cluster="a",instance="p1"}', values: 1+0x30 }
+      - { series: 'skerry_placement_is_leader{skerry_cluster="b",instance="p2"}', values: 0+0x30 }
+      - { series: 'skerry_placement_mirror_lag_seconds{skerry_cluster="a",keyspace="k"}', values: 2+0x30 }
+      - { series: 'skerry_placement_mirror_lag_seconds{skerry_cluster="b",keyspace="k"}', values: 90+0x30 }
+    promql_expr_test:
+      - expr: count by (alertname, skerry_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="SkerryPlacementLeaderMissing",skerry_cluster="b"}', value: 1 }
+          - { labels: '{alertname="SkerryMirrorLagging",skerry_cluster="b"}', value: 1 }

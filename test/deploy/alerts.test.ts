@@ -32,6 +32,22 @@ t.test('each alert has a case and a remedy', async (t) => {
   }
 });
 
+t.test('no alert and no panel mixes the series of several clusters', async (t) => {
+  const aggregations = read('deploy/prometheus/alerts.yml').match(/\b(max|min|sum|avg|count)( by)? ?\([^)]*\)/g) ?? [];
+  t.ok(aggregations.length > 10);
+  t.strictSame(
+    aggregations.filter((text) => !text.includes(' by (skerry_cluster')),
+    [],
+  );
+  const selectors =
+    read('deploy/grafana/skerry.json').match(/(?<="expr": .*)\b(skerry|process)_\w+(\{[^}]*\})?/g) ?? [];
+  t.ok(selectors.length > 50);
+  t.strictSame(
+    selectors.filter((text) => !text.includes('{skerry_cluster=~')),
+    [],
+  );
+});
+
 t.test('the queries of the Grafana dashboard are valid', { skip }, async (t) => {
   const { panels } = JSON.parse(read('deploy/grafana/skerry.json')) as { panels: { targets?: { expr: string }[] }[] };
   const queries = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));

@@ -88,6 +88,36 @@ t.test('rejects an installation without TLS settings and says what to set', { sk
   t.match(stderr, /set tls.issuer.name, tls.secrets or tls.insecure: true/);
 });
 
+t.test('names that look like numbers or booleans stay strings', { skip }, async (t) => {
+  const settings = `${everyPodSetting},serviceMonitor.enabled=true,store.redis=true`;
+  const { status, stdout, stderr } = helm('template', 'true', chart, '-n', '2024', '--set', settings, ...kubeVersion);
+  t.equal(status, 0, stderr);
+  const json = JSON.stringify(parseAllDocuments(stdout).map((document): unknown => document.toJS()));
+  t.match(json, '"namespace":"2024"');
+  t.strictSame(json.match(/"[\w./]*(namespace|name|instance)":(2024|true)/g), null);
+});
+
+t.test('rejects a release name whose pods or Services Kubernetes would reject', { skip }, async (t) => {
+  const render = (name: string): Ended => helm('template', name, chart, '--set', everyPodSetting, ...kubeVersion);
+  t.equal(render('a'.repeat(42)).status, 0);
+  t.match(render('a'.repeat(43)).stderr, /has 43 characters.*at most 42/);
+  t.match(render('1db').stderr, /must begin with a letter/);
+});
+
+t.test('the servers can listen on IPv6', { skip }, async (t) => {
+  const folder = testDirectory(t);
+  const settings = 'listenHost=::,store.redis=true,store.denoKv=true';
+  const node = `#!/bin/sh\ncase "$1" in *skerry.js) exit 0 ;; esac\nenv; exec ${process.execPath} "$@" --check`;
+  writeFileSync(join(folder, 'node'), node, { mode: 0o755 });
+  for (const server of ['placement', 'store']) {
+    const { status, stdout, stderr } = startPod(server, 1, folder, settings);
+    t.equal(status, 0, stderr);
+    t.match(stderr, /the configuration is valid/);
+    t.match(stdout, /_ADDRESS=\[::\]:4\d00$/m);
+    t.notOk(stdout.includes('0.0.0.0'));
+  }
+});
+
 interface CertificateSpec {
   readonly secretName: string;
   readonly uris: readonly string[];
@@ -142,6 +172,7 @@ t.test('Prometheus has its own key and verifies the servers', { skip }, async (t
         relabelings: [
           { regex, action: 'keep' },
           { targetLabel: 'job', replacement: `skerry-${regex}` },
+          { targetLabel: 'skerry_cluster', replacement: 'shop/db' },
         ],
       })),
     );

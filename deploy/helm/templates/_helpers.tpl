@@ -7,7 +7,28 @@ securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] 
 
 {{- define "skerry.labels" -}}
 app.kubernetes.io/name: skerry
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/*
+A pod of a StatefulSet gets a label with the set's name and a hash of up to 11 characters, and a label has at
+most 63. The name of a Service must begin with a letter.
+*/}}
+{{- define "skerry.checkName" -}}
+{{- $lengthMax := sub 52 (len "-placement") -}}
+{{- if gt (len .Release.Name) $lengthMax -}}
+{{ fail (printf "the release name has %d characters, but Kubernetes accepts its pods only with at most %d" (len .Release.Name) $lengthMax) }}
+{{- end -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" .Release.Name) -}}
+{{ fail "the release name must begin with a letter and contain no dot, because it names Services" }}
+{{- end -}}
+{{- end }}
+
+{{/* The host on which the servers listen, as it is written before a port. */}}
+{{- define "skerry.listenHost" -}}
+{{- $host := .Values.listenHost | default "0.0.0.0" -}}
+{{- if not (has $host (list "0.0.0.0" "::")) }}{{ fail "set listenHost to 0.0.0.0, or to :: for IPv6" }}{{ end -}}
+{{ eq $host "::" | ternary "[::]" $host }}
 {{- end }}
 
 {{/* The address of pod N of a server. */}}
@@ -62,7 +83,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 - { name: SKERRY_PLACEMENT, value: "{{ include "skerry.members" .root }}" }
 - { name: {{ $prefix }}_CONFIG, value: /config/{{ .server }}.yaml }
 - { name: {{ $prefix }}_DATA_DIR, value: /data }
-- { name: {{ $prefix }}_METRICS_ADDRESS, value: "0.0.0.0:9100" }
+- { name: {{ $prefix }}_METRICS_ADDRESS, value: "{{ include "skerry.listenHost" .root }}:9100" }
 {{- if include "skerry.hasTls" .root }}
 {{- range $name, $file := dict "CERT" "tls.crt" "KEY" "tls.key" "CA" "ca.crt" }}
 - { name: {{ $prefix }}_TLS_{{ $name }}, value: /certs/{{ $file }} }
@@ -84,7 +105,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "skerry.volumes" -}}
 - { name: config, configMap: { name: {{ .root.Release.Name }}-config } }
 {{- if include "skerry.hasTls" .root }}
-- { name: certs, secret: { secretName: {{ include "skerry.secret" . }} } }
+- { name: certs, secret: { secretName: {{ include "skerry.secret" . | quote }} } }
 {{- end }}
 {{- end }}
 
@@ -133,12 +154,12 @@ affinity:
       - weight: 100
         podAffinityTerm:
           topologyKey: kubernetes.io/hostname
-          labelSelector: { matchLabels: { app.kubernetes.io/instance: {{ .root.Release.Name }}, app.kubernetes.io/component: {{ .server }} } }
+          labelSelector: { matchLabels: { app.kubernetes.io/instance: {{ .root.Release.Name | quote }}, app.kubernetes.io/component: {{ .server }} } }
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone
     whenUnsatisfiable: ScheduleAnyway
-    labelSelector: { matchLabels: { app.kubernetes.io/instance: {{ .root.Release.Name }}, app.kubernetes.io/component: {{ .server }} } }
+    labelSelector: { matchLabels: { app.kubernetes.io/instance: {{ .root.Release.Name | quote }}, app.kubernetes.io/component: {{ .server }} } }
 {{- end }}
 
 {{- define "skerry.claim" -}}
@@ -146,7 +167,7 @@ topologySpreadConstraints:
   spec:
     accessModes: [ReadWriteOnce]
     {{- with .className }}
-    storageClassName: {{ . }}
+    storageClassName: {{ . | quote }}
     {{- end }}
     resources: { requests: { storage: {{ .size }} } }
 {{- end }}

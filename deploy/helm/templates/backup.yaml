@@ -68,7 +68,7 @@ spec:
                 - { name: SKERRY_BACKUP_KEY_FILE, value: /encryption/key }
                 {{- end }}
               {{- with $backup.environmentSecret }}
-              envFrom: [{ secretRef: { name: {{ . }} } }]
+              envFrom: [{ secretRef: { name: {{ . | quote }} } }]
               {{- end }}
               resources: {{ $backup.resources | default dict | toJson }}
               {{- $mounts := list }}

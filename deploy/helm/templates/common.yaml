@@ -1,4 +1,5 @@
 {{- $root := . -}}
+{{- include "skerry.checkName" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -79,10 +80,10 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
   labels: {{- merge (dict "app.kubernetes.io/name" "skerry") .Values.serviceMonitor.labels | toYaml | nindent 4 }}
 spec:
-  selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }} } }
+  selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name | quote }} } }
   endpoints:
     {{- range $server, $firstPod := dict "placement" 1 "store" 0 }}
     {{- range $index := until (eq $server "store" | ternary (include "skerry.processes" $root | int) 1) }}
@@ -91,6 +92,7 @@ spec:
         - { sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component], regex: {{ $server }}, action: keep }
         # The job names are those of deploy/prometheus.
         - { targetLabel: job, replacement: skerry-{{ $server }} }
+        - { targetLabel: skerry_cluster, replacement: "{{ $root.Release.Namespace }}/{{ $root.Release.Name }}" }
       {{- if include "skerry.hasTls" $root }}
       {{- $name := printf "%s-%s" $root.Release.Name $server }}
       scheme: https

@@ -56,7 +56,7 @@ spec:
             {{- end }}
             {{- end }}
           {{- with $mirror.environmentSecret }}
-          envFrom: [{ secretRef: { name: {{ . }} } }]
+          envFrom: [{ secretRef: { name: {{ . | quote }} } }]
           {{- end }}
           resources: {{ $mirror.resources | default dict | toJson }}
           {{- $mounts := list }}

@@ -10,7 +10,7 @@ spec:
   ordinals: { start: 1 }
   # The initial members start together, because they need a quorum.
   podManagementPolicy: Parallel
-  selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }}, app.kubernetes.io/component: placement } }
+  selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name | quote }}, app.kubernetes.io/component: placement } }
   template:
     metadata:
       labels:
@@ -39,7 +39,7 @@ spec:
             - name: SKERRY_PLACEMENT_MEMBER_ID
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             - { name: SKERRY_PLACEMENT_MEMBERS, value: "{{ include "skerry.namedMembers" . }}" }
-            - { name: SKERRY_PLACEMENT_ADDRESS, value: "0.0.0.0:4000" }
+            - { name: SKERRY_PLACEMENT_ADDRESS, value: "{{ include "skerry.listenHost" . }}:4000" }
             - { name: SKERRY_PLACEMENT_DASHBOARD_ADDRESS, value: "127.0.0.1:9102" }
           ports: [{ name: placement, containerPort: 4000 }, { name: metrics, containerPort: 9100 }]
           {{- include "skerry.readiness" (dict "root" . "ports" (list 4000)) | nindent 10 }}

@@ -10,7 +10,7 @@ spec:
   serviceName: {{ .Release.Name }}-store
   replicas: {{ .Values.store.replicas }}
   podManagementPolicy: Parallel
-  selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }}, app.kubernetes.io/component: store } }
+  selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name | quote }}, app.kubernetes.io/component: store } }
   template:
     metadata:
       labels:
@@ -51,14 +51,14 @@ spec:
             {{- if gt $processes 1 }}
             - { name: SKERRY_STORE_PROCESSES, value: "{{ $processes }}" }
             {{- end }}
-            - { name: SKERRY_STORE_ADDRESS, value: "0.0.0.0:4100" }
+            - { name: SKERRY_STORE_ADDRESS, value: "{{ include "skerry.listenHost" . }}:4100" }
             - { name: SKERRY_STORE_ADVERTISE_ADDRESS, value: "$(POD_NAME).{{ .Release.Name }}-store.{{ .Release.Namespace }}.svc:4100" }
             {{- if .Values.store.redis }}
-            - { name: SKERRY_STORE_REDIS_ADDRESS, value: "0.0.0.0:6379" }
+            - { name: SKERRY_STORE_REDIS_ADDRESS, value: "{{ include "skerry.listenHost" . }}:6379" }
             - { name: SKERRY_STORE_REDIS_ADVERTISE_ADDRESS, value: "$(POD_NAME).{{ .Release.Name }}-store.{{ .Release.Namespace }}.svc:6379" }
             {{- end }}
             {{- if .Values.store.denoKv }}
-            - { name: SKERRY_STORE_DENO_KV_ADDRESS, value: "0.0.0.0:4512" }
+            - { name: SKERRY_STORE_DENO_KV_ADDRESS, value: "{{ include "skerry.listenHost" . }}:4512" }
             {{- end }}
             # This applies without zone labels. Otherwise the file in /where replaces it.
             - { name: SKERRY_STORE_LABELS, value: "host=$(NODE_NAME)" }
@@ -98,7 +98,7 @@ metadata:
   name: {{ $.Release.Name }}-{{ $name }}
   labels: {{- include "skerry.labels" $ | nindent 4 }}
 spec:
-  selector: { app.kubernetes.io/instance: {{ $.Release.Name }}, app.kubernetes.io/component: store }
+  selector: { app.kubernetes.io/instance: {{ $.Release.Name | quote }}, app.kubernetes.io/component: store }
   ports: [{ name: {{ $name }}, port: {{ $port }} }]
 {{- end }}
 {{- end }}
@@ -117,5 +117,5 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: { name: {{ .Release.Namespace }}-{{ .Release.Name }}-store }
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Release.Namespace }}-{{ .Release.Name }}-store }
-subjects: [{ kind: ServiceAccount, name: {{ .Release.Name }}-store, namespace: {{ .Release.Namespace }} }]
+subjects: [{ kind: ServiceAccount, name: {{ .Release.Name }}-store, namespace: {{ .Release.Namespace | quote }} }]
 {{- end }}
