@@ -331,6 +331,10 @@ export const settingsAttemptsMax = 256;
 export const snapshotBytesPerSecondMin: number = 64 * 1024;
 /** A store whose connection broke is reported after this time, unless it has reconnected. */
 export const reconnectGraceMs = 1_000;
+/** A link between running stores is reported once it has failed for this long, which takes several probes. */
+export const linkFailureMs = 4_000;
+/** The health issues of one kind that are listed. The others are only counted. */
+export const listedIssuesMax = 5;
 
 /** The metadata table is kept in memory on every member. Larger data belongs in a keyspace. */
 export const metadataKeyBytesMax = 512;

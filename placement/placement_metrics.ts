@@ -117,6 +117,16 @@ function storeMetrics({ gauge }: Meter, member: PlacementMember): void {
       ]),
     ['store', 'cause'],
   );
+  gauge(
+    'store_failed_links',
+    'Running stores that cannot connect to a running store, by that store. Only the leader has these series.',
+    () =>
+      [...(member.leading?.view.links.broken ?? [])].map(([storeId, { length }]) => [
+        { store: String(storeId) },
+        length,
+      ]),
+    ['store'],
+  );
 }
 
 /** Only the leader has these series. Its counters start at zero in each leadership term. */

@@ -400,3 +400,11 @@ export const lagWindowMs = 60_000;
 
 /** A failed start reports its error after this time, even if a hung disk keeps the store from closing. */
 export const failedStartCloseMsMax = 5_000;
+
+/** The interval between probes of a store that is disconnected or has failed its last probe. */
+export const linkCheckMs = 1_000;
+/** One other store is probed in this many checks, so the cost does not grow with a healthy cluster. */
+export const healthyProbeChecks = 5;
+/** The failed links of a report that carry their reason, and its length. They bound the report's size. */
+export const linkReasonsMax = 16;
+export const linkReasonLengthMax = 200;

@@ -26,10 +26,19 @@ import { KvService } from './kv/kv_service.js';
 import type { WriteOutcome } from './shard/write_outcome.js';
 import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
-import { leaveTimeoutMs, mergeCheckMs, pollMs, sessionSweepMs, sizeRefreshMs, staleReplicaMs } from './limits.js';
+import {
+  leaveTimeoutMs,
+  linkCheckMs,
+  mergeCheckMs,
+  pollMs,
+  sessionSweepMs,
+  sizeRefreshMs,
+  staleReplicaMs,
+} from './limits.js';
 import { loadReplicas } from './replicas/load_replicas.js';
 import { MergeDriver } from './replicas/merge_driver.js';
 import { KnownAddresses } from './placement/known_addresses.js';
+import { LinkMonitor } from './placement/link_monitor.js';
 import { PlacementSession } from './placement/placement_session.js';
 import { QuotaMeter } from './quotas/quota_meter.js';
 import { ReplicaRecovery } from './replicas/replica_recovery.js';
@@ -56,6 +65,7 @@ export class Store {
   readonly #parts: StoreParts;
   readonly #reports: ShardReports;
   readonly addresses: KnownAddresses;
+  readonly #links: LinkMonitor;
   readonly catalog: StoredCatalog;
   readonly #staleReplicas: StaleReplicas;
   readonly #merges: MergeDriver;
@@ -139,6 +149,7 @@ export class Store {
     this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, ...locks, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
+    this.#links = new LinkMonitor({ ...parts, otherStoreIds: () => this.addresses.otherStoreIds() });
     this.catalog = new StoredCatalog(parts.engine);
     this.diskWatch = new DiskWatch(parts, (level) => {
       this.kv.diskFull = level !== 'enough';
@@ -199,6 +210,7 @@ export class Store {
     });
     this.#timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
+      runtime.every(linkCheckMs, () => this.#links.check()),
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
       runtime.every(staleReplicaMs / 4, () => this.#staleReplicas.check()),
       runtime.every(staleReplicaMs / 2, () => this.#staleReplicas.checkDroppedKeyspaces()),
@@ -293,6 +305,7 @@ export class Store {
       raftTiming: resolveRaftTiming(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),
       clock: this.timeRepair.report(),
+      links: this.#links.report(),
       rates: this.kv.limiters.report(),
       supportedVersions,
       clusterVersion: this.#parts.clusterVersion.current,

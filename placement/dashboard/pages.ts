@@ -1,3 +1,4 @@
+import { plural } from '../../src/base/plural.js';
 import { delayAtQuantile } from '../../src/model/delay_buckets.js';
 import type {
   PageResponses,
@@ -71,7 +72,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     findings: findSlowCauses(context).slice(0, problemsShownMax),
     drains: listDrains(context).slice(0, drainsShownMax),
     insecure: member.options.insecure ?? false,
-    storesUp: stores.filter(({ storeId }) => view.isReachable(storeId)).length,
+    storesUp: stores.filter(({ storeId }) => view.isReachable(storeId) && !view.links.isUnreachable(storeId)).length,
     stores: stores.length,
     shards: member.state.shards.size,
     operatorsRunning: planner.table.size,
@@ -107,6 +108,7 @@ function buildStoreRow({ view, activity }: PageContext['work'], store: StoreReco
   const report = view.report(storeId);
   const isConnected = view.isReachable(storeId);
   const summary = activity.summarize(storeId);
+  const brokenLinks = view.links.broken.get(storeId)?.length ?? 0;
   const slowCause = view.slowStores.get(storeId)?.cause;
   return {
     storeId,
@@ -126,6 +128,7 @@ function buildStoreRow({ view, activity }: PageContext['work'], store: StoreReco
     cpuCores: summary?.cpuCores ?? null,
     remarks: [
       ...(isConnected || !view.isWarmedUp() ? [] : [describeSilence(view.heartbeatAgeMs(storeId))]),
+      ...(brokenLinks === 0 ? [] : [`${plural(brokenLinks, 'store')} cannot reach it`]),
       ...(report?.diskFull === true ? ['its disk is full'] : []),
       ...(view.isStalled(storeId) ? ['its disk does not sync'] : []),
       ...(slowCause !== 'disk' && (summary?.syncMs ?? 0) >= slowDiskSyncMs ? [slowRemarks.disk] : []),

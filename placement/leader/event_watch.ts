@@ -27,6 +27,7 @@ export class EventWatch {
   readonly #view: ClusterView;
   readonly #log: EventLog;
   readonly #stores = new Map<number, { readonly state: StoreState; readonly version: string }>();
+  readonly #unreachable = new Set<number>();
   readonly #keyspaces = new Map<number, string>();
   /** The requests whose commands are being proposed, in the order in which these will be applied. */
   readonly #requests = new Set<Request>();
@@ -55,7 +56,10 @@ export class EventWatch {
 
   /** Call it periodically, because a store's state also changes as time passes. */
   checkStores(): void {
-    for (const store of this.#view.state.stores.all()) this.#checkStore(store);
+    for (const store of this.#view.state.stores.all()) {
+      this.#checkStore(store);
+      this.#checkLinks(store.storeId);
+    }
   }
 
   stateChanged(changes: StateChanges): void {
@@ -131,6 +135,17 @@ export class EventWatch {
     else if (before.state !== state) add('store', stateTexts[state] ?? 'has an unknown state');
     if (before !== undefined && before.version !== version)
       add('upgrade', `runs ${version} instead of ${before.version}`);
+  }
+
+  #checkLinks(storeId: number): void {
+    const isUnreachable = this.#view.links.isUnreachable(storeId);
+    if (isUnreachable === this.#unreachable.has(storeId)) return;
+    if (isUnreachable) this.#unreachable.add(storeId);
+    else this.#unreachable.delete(storeId);
+    // A store that has stopped reporting has not recovered, and gets its own event.
+    if (!this.#view.isReachable(storeId)) return;
+    const text = isUnreachable ? 'is unreachable from most other stores' : 'is no longer reported as unreachable';
+    this.#log.add('store', `store ${storeId} ${text}`, { storeIds: [storeId] });
   }
 
   #remember(store: StoreRecord): void {

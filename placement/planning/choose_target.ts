@@ -65,7 +65,7 @@ export function findRejection(view: ClusterView, load: StoreLoad): RejectionKind
   if (load.acceptsReplicas) return null;
   if (store.state === 'draining') return 'draining';
   if (store.state === 'maintenance') return 'maintenance';
-  if (!view.isPresent(store.storeId)) return 'unreachable';
+  if (!view.isPresent(store.storeId) || view.links.isUnreachable(store.storeId)) return 'unreachable';
   return 'diskFull';
 }
 
@@ -126,7 +126,9 @@ export function findTarget(
     // rejections are not needed.
     const locationPenalty = findPenalty(store);
     if (!isBetter(load, location, locationPenalty)) continue;
-    const kind = rejectionFor(view, load, holderIds, labels, others);
+    const kind =
+      rejectionFor(view, load, holderIds, labels, others) ??
+      (view.canCopyTo(shard.shardId, store.storeId) ? null : 'unreachable');
     if (kind !== null) {
       if (store.storeId !== withoutStoreId) rejected.push({ storeId: store.storeId, kind });
       continue;

@@ -234,7 +234,14 @@ function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number,
   if (replicaOn(shard, storeId) !== undefined) {
     throw new TypedFailure(alreadyExists(`a replica of shard ${shard.shardId} on store ${storeId}`));
   }
-  if (!ctx.work.view.acceptsReplicas(store)) {
+  const { view } = ctx.work;
+  const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId;
+  const link = view.links.broken.get(storeId)?.find(({ fromStoreId }) => fromStoreId === leaderStoreId);
+  if (link !== undefined) {
+    const problem = `store ${link.fromStoreId} leads shard ${shard.shardId} and cannot reach store ${storeId}`;
+    rejectPrecondition('STORE_NOT_UP', `${problem}: see skerry cluster health`);
+  }
+  if (!view.acceptsReplicas(store)) {
     rejectPrecondition('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
   }
   if (!isOnSeparateHost(store, holders(ctx.work.view, shard, withoutStoreId))) {

@@ -1,6 +1,7 @@
 import { plural } from '../../src/base/plural.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
+import { listedIssuesMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
@@ -10,13 +11,11 @@ import { findMirrorWarnings } from '../view/mirror_reports.js';
 import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
+import { findLinkIssues } from './link_issues.js';
 import { findMachineWarnings } from './machine_warnings.js';
-import type { ClockReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ClockReport, LinkReport } from '../../src/net/gen/skerry/v1/placement.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
-
-/** Maximum issues of one kind that are listed. The others are only counted. */
-const listedIssuesMax = 5;
 
 /** A problem in the cluster. A drain is not a problem in itself, but its blocked shards are. */
 export interface HealthIssue {
@@ -128,6 +127,8 @@ function findHealthIssues(
   const found: HealthIssue[] = [
     ...findMemberIssues(member, work),
     ...findMissingStoreIssues(member, work),
+    ...findSilentStoreIssues(member, work),
+    ...(work === null ? [] : findLinkIssues(work.view).map(({ problem, command }) => ({ text: problem, command }))),
     ...findStoreIssues(member, work),
   ];
   const add = (text: string, command: string): void => void found.push({ text, command });
@@ -149,7 +150,7 @@ function findHealthIssues(
     );
   }
   if (counts.withoutLeader > 0) {
-    add(`${shards(counts.withoutLeader)} no reachable leader: start their stores`, 'skerry store list');
+    add(`${shards(counts.withoutLeader)} no reachable leader`, 'skerry store list');
   }
   if (counts.underReplicated > 0) {
     add(`${shards(counts.underReplicated)} fewer healthy voters than required`, 'skerry operator list');
@@ -192,7 +193,10 @@ function findMemberIssues(member: PlacementMember, work: LeaderWork | null): Hea
   if (expiresAtMs !== 0) found.push(expiry(`placement member ${memberId}`, expiresAtMs));
   for (const { memberId: id, address } of member.members()) {
     if (id === memberId || transport.isConnected(id)) continue;
-    found.push({ text: `placement member ${id} at ${address} does not respond: start it again`, command: start });
+    found.push({
+      text: `placement member ${id} at ${address} does not respond: start it again, or check the network`,
+      command: start,
+    });
   }
   return found;
 }
@@ -217,7 +221,8 @@ function findMissingStoreIssues({ state, options }: PlacementMember, work: Leade
   return found;
 }
 
-function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+/** Finds the stores that do not report. They come first, because they cause issues of other stores. */
+function findSilentStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   if (work === null) return [];
   const { view } = work;
   const found: HealthIssue[] = [];
@@ -230,12 +235,31 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
       const age = view.heartbeatAgeMs(storeId);
       const since = age < 0 ? 'not reported yet' : `not reported for ${Math.round(age / 1_000)} s`;
       const down = view.isDown(storeId) ? ', and is being replaced' : '';
-      // A store loses its address when one with another data directory registers there.
       if (address === '') {
+        // A store loses its address when one with another data directory registers there.
         const remedy = 'if its data is lost, drain it to rebuild its replicas now';
         add(`has ${since}${down}, and another store has its address: ${remedy}`, `skerry store drain ${storeId}`);
-      } else add(`at ${address} has ${since}${down}: start it again`, 'skerry-store --config store.yaml');
+      } else if (view.links.isSeenAfter(storeId, view.nowMs - (age < 0 ? view.ageMs : age))) {
+        const remedy = 'other stores are connected to it, so check its network to placement';
+        add(`at ${address} has ${since}${down}: ${remedy}`, 'skerry placement member list');
+      } else {
+        add(
+          `at ${address} has ${since}${down}: start it again, or check its network`,
+          'skerry-store --config store.yaml',
+        );
+      }
     }
+  }
+  return found;
+}
+
+function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+  if (work === null) return [];
+  const { view } = work;
+  const found: HealthIssue[] = [];
+  const stores = state.stores.withoutTombstones();
+  for (const { storeId, state: phase } of stores) {
+    const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
     const report = view.report(storeId);
     if (report === undefined) continue;
     // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
@@ -251,7 +275,9 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     const clockErrorS = view.clockErrorS(storeId);
     const isAhead = clockErrorS > 0 ? 'ahead of' : 'behind';
     if (clockErrorS !== 0) add(`has a clock that is ${Math.abs(clockErrorS)} s ${isAhead} the others`, 'timedatectl');
-    if (report.clock !== undefined && view.isConnected(storeId)) found.push(...findClockIssues(storeId, report.clock));
+    if (report.clock !== undefined && view.isConnected(storeId)) {
+      found.push(...findClockIssues(storeId, report.clock, reachesMajority(report.links, stores.length)));
+    }
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     const lostCount = report.quarantinedCount - report.contradicted.length;
     if (lostCount > 0) add(`has ${plural(lostCount, 'replica')} that lost data`, 'skerry operator list');
@@ -265,7 +291,15 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
   return found;
 }
 
-function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport): HealthIssue[] {
+function reachesMajority(links: LinkReport | undefined, storeCount: number): boolean {
+  return 2 * (links?.disconnectedStoreIds.length ?? 0) < storeCount;
+}
+
+function findClockIssues(
+  storeId: number,
+  { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport,
+  hasMajority: boolean,
+): HealthIssue[] {
   const found: HealthIssue[] = [];
   const seconds = (ms: number): number => Math.round(Math.abs(ms) / 1_000);
   if (jumpMs !== 0) {
@@ -273,7 +307,10 @@ function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, lea
     const text = `${jump} and is not trusted: correct it, or accept it if the new time is correct`;
     found.push({ text, command: 'skerry cluster repair-time --accept-clocks' });
   }
-  if (unverified) {
+  if (unverified && !hasMajority) {
+    const text = `store ${storeId} rejects writes with an expiry until it is connected to a majority of the stores`;
+    found.push({ text, command: 'skerry store list' });
+  } else if (unverified) {
     const problem =
       `store ${storeId} rejects writes with an expiry ` + 'because no majority of the stores agrees on the time';
     found.push({ text: `${problem}: correct their clocks, or start the missing stores`, command: 'skerry store list' });

@@ -46,6 +46,7 @@ export function storeToWire(store: StoreRecord, state: ClusterState, view: Clust
     lastHeartbeatAgeMs: Math.round(view?.heartbeatAgeMs(store.storeId) ?? -1),
     diskFull: report?.diskFull ?? false,
     ...(slowCause && { slowCause }),
+    ...(view?.links.isUnreachable(store.storeId) === true && { unreachable: true }),
     ...(report?.accelerated !== undefined && { accelerated: report.accelerated }),
   };
 }

@@ -4,6 +4,7 @@ import type { LeaderTable, ShardLeader } from './leader_table.js';
 import { formerLeaderLoadMs, hotShardShare, hotShardOpsMin, reconnectGraceMs } from '../limits.js';
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import { SlowStores } from './slow_stores.js';
+import { type LinkObservation, StoreLinks } from './store_links.js';
 import { WallClocks } from './wall_clocks.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { readSlowMarks } from '../state/slow_marks.js';
@@ -92,6 +93,8 @@ export class ClusterView {
   /** Temporary rules for a dry run, by keyspace. */
   readonly #dryRunRules = new Map<number, PlacementRules>();
   readonly #heldLoads = new Map<number, HeldLoad>();
+  /** Null if it must be computed again. */
+  #links: StoreLinks | null = null;
 
   /**
    * `sinceMs` is when this view started. Missing heartbeats before that time do not count against a store.
@@ -118,7 +121,19 @@ export class ClusterView {
     return this.#now - this.#sinceMs;
   }
 
+  get links(): StoreLinks {
+    if (this.#links !== null) return this.#links;
+    const observations = new Map<number, LinkObservation>();
+    for (const [storeId, { report, atMs }] of this.#observations) {
+      const { links } = report;
+      if (links !== undefined && this.isReachable(storeId) && !this.isDown(storeId))
+        observations.set(storeId, { links, atMs });
+    }
+    return (this.#links = new StoreLinks(observations));
+  }
+
   setTime(nowMs: number): void {
+    if (nowMs > this.#now) this.#links = null;
     this.#now = Math.max(this.#now, nowMs);
   }
 
@@ -137,6 +152,7 @@ export class ClusterView {
     if (this.#observations.has(storeId) && !this.isConnected(storeId))
       this.#flapping.recordReconnect(storeId, this.#now);
     this.#observations.set(storeId, { report, atMs: this.#now, sessionEndedAtMs: null });
+    this.#links = null;
     this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
     const reported = [...report.quarantined, ...report.contradicted];
@@ -378,9 +394,15 @@ export class ClusterView {
     return this.state.stores.get(storeId)?.state === 'tombstone' || this.#silenceMs(storeId) > this.times.storeDownMs;
   }
 
-  /** Whether the store can accept replicas: it is up and present, and its disk is not full. */
-  acceptsReplicas(store: StoreRecord): boolean {
-    return store.state === 'up' && this.isPresent(store.storeId) && this.report(store.storeId)?.diskFull !== true;
+  /** Whether the store is up and present, other stores can connect to it, and its disk is not full. */
+  acceptsReplicas({ storeId, state }: StoreRecord): boolean {
+    if (state !== 'up' || !this.isPresent(storeId)) return false;
+    return this.report(storeId)?.diskFull !== true && !this.links.isUnreachable(storeId);
+  }
+
+  /** Whether the shard's leader can send a new replica to the store, as far as the stores have reported. */
+  canCopyTo(shardId: number, storeId: number): boolean {
+    return this.links.maySend(this.findLeader(shardId)?.leaderStoreId ?? 0, storeId);
   }
 
   /**

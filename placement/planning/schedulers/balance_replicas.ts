@@ -177,6 +177,7 @@ export function locationRejection(
   const rules = view.effectiveRules(shard);
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
   if (!isOnSeparateHost(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
+  if (!view.canCopyTo(shard.shardId, target.store.storeId)) return 'unreachable';
   const others = voterHolders(view, shard, source.store.storeId);
   switch (
     findRegression(computeRuleFit(rules, [...others, source.store]), computeRuleFit(rules, [...others, target.store]))

@@ -10,11 +10,12 @@ import type { PlanningContext } from '../planning_context.js';
 import { leaderRank, neverRank } from '../rules/leader_rank.js';
 
 /**
- * Transfers leadership away from four kinds of stores:
+ * Transfers leadership away from five kinds of stores:
  *
  * - stores that are being drained, so that requests leave them before their replicas do;
  * - stores in maintenance, which keep their replicas;
  * - stores that are much slower than the others (view/slow_stores.ts);
+ * - stores to which most others, and so probably the clients, cannot connect (view/store_links.ts);
  * - stores whose clock is wrong (view/wall_clocks.ts).
  */
 export function evictLeaders({ view, operators, limits, loads }: PlanningContext): OperatorPlan[] {
@@ -44,6 +45,7 @@ export function evictLeaders({ view, operators, limits, loads }: PlanningContext
 export function evictionReason(view: ClusterView, store: StoreRecord): string | null {
   if (store.state === 'draining') return `store ${store.storeId} is being drained`;
   if (store.state === 'maintenance') return `store ${store.storeId} is in maintenance`;
+  if (view.links.isUnreachable(store.storeId)) return `store ${store.storeId} is unreachable`;
   if (view.clockErrorS(store.storeId) !== 0) return `the clock of store ${store.storeId} is wrong`;
   return view.isTooSlowToLead(store.storeId) ? `store ${store.storeId} is slow` : null;
 }

@@ -29,6 +29,9 @@ export interface RemoteHostContext {
   deliver(event: (handlers: TransportHandlers) => void, isLocal?: boolean): void;
 }
 
+export const unknownAddress = 'its address is not known';
+const noResponse = `no response within ${handshakeTimeoutMs} ms`;
+
 const noTraffic = {
   framesSent: 0,
   framesReceived: 0,
@@ -79,6 +82,8 @@ export class RemoteHost {
   #rejection: string | null = null;
   /** Ensures that an unreachable host is logged only once per outage. */
   #outageLogged = false;
+  /** The functions that end the running probes. */
+  readonly #probes = new Set<(problem: string | null) => void>();
   readonly #counts = { ...noTraffic };
 
   constructor(hostId: number, context: RemoteHostContext) {
@@ -98,7 +103,30 @@ export class RemoteHost {
     return this.#context.open(this.hostId, this.#address, 'snapshot');
   }
 
-  /** Sets the address to dial. The host with the higher id uses it only for snapshots. */
+  /** See StreamTransport.probe(). */
+  probe(done: (problem: string | null) => void): void {
+    if (this.#address === null) {
+      done(unknownAddress);
+      return;
+    }
+    const stream = this.#context.open(this.hostId, this.#address, 'probe');
+    const finish = (problem: string | null): void => {
+      timer.cancel();
+      stream.destroy();
+      this.#probes.delete(finish);
+      done(problem);
+    };
+    const timer = this.#context.runtime.after(handshakeTimeoutMs, () => finish(noResponse));
+    this.#probes.add(finish);
+    stream.listen({
+      opened: () => finish(null),
+      frame: () => undefined,
+      drained: () => undefined,
+      closed: ({ reason }) => finish(reason),
+    });
+  }
+
+  /** Sets the address to dial. The host with the higher id uses it only for snapshots and probes. */
   setAddress(address: string): void {
     if (this.#address === address) return;
     this.#address = address;
@@ -120,6 +148,7 @@ export class RemoteHost {
   /** Closes the connection, if there is one, and stops reconnecting. */
   close(): void {
     this.#address = null;
+    for (const finish of this.#probes) finish(unknownAddress);
     this.#drop();
   }
 
@@ -203,7 +232,7 @@ export class RemoteHost {
     });
     this.#writeHello();
     this.#timer = this.#context.runtime.after(handshakeTimeoutMs, () => {
-      this.#logOutage(`no response within ${handshakeTimeoutMs} ms`);
+      this.#logOutage(noResponse);
       this.#fail(false);
     });
   }

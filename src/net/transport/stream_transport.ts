@@ -8,7 +8,7 @@ import type { FrameStream, OpenStream } from './frames/frame_stream.js';
 import { type FrameQueue, newEnvelope } from './frames/outbox.js';
 import { checkDialler, checkLineages, exchangeHelloTo, stillConnected, type HostIdentity } from './handshake.js';
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
-import { type PeerStats, RemoteHost, type RemoteHostContext } from './remote_host.js';
+import { type PeerStats, RemoteHost, type RemoteHostContext, unknownAddress } from './remote_host.js';
 import { Snapshots } from './snapshots/snapshots.js';
 import type { HeartbeatBatch, RemovalNotice, SnapshotSource, TransportHandlers } from './transport.js';
 
@@ -125,6 +125,13 @@ export class StreamTransport {
    */
   sendSnapshot(hostId: number, source: SnapshotSource): Promise<void> {
     return this.#snapshots.send(this.#peers.get(hostId) ?? null, source);
+  }
+
+  /** Tests whether a new connection to the host can be opened. Calls `done` once, with null if it can. */
+  probe(hostId: number, done: (problem: string | null) => void): void {
+    const peer = this.#peers.get(hostId);
+    if (peer === undefined) done(unknownAddress);
+    else peer.probe(done);
   }
 
   isConnected(hostId: number): boolean {

@@ -82,7 +82,7 @@ t.test('a member that is down is a health issue until it is back', async (t) => 
   await cluster.until('it is missed', async () => (await problems()).length > 0);
   assertMatch(t, await problems(), [
     `placement member ${disconnected.memberId} at ${disconnected.name} does not respond: ` +
-      'start it again; skerry-placement --config placement.yaml',
+      'start it again, or check the network; skerry-placement --config placement.yaml',
   ]);
   disconnected.boot();
   await cluster.until('all is well again', async () => (await problems()).length === 0);

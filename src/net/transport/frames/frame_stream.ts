@@ -41,8 +41,11 @@ export interface FrameListener {
   closed(close: StreamClose): void;
 }
 
-/** Hosts use one `exchange` stream for their envelopes and one `snapshot` stream for each snapshot. */
-export type HostStreamKind = 'exchange' | 'snapshot';
+/**
+ * Hosts use one `exchange` stream for their envelopes and one `snapshot` stream for each snapshot. A `probe`
+ * carries no frames, and is closed as soon as it has opened.
+ */
+export type HostStreamKind = 'exchange' | 'snapshot' | 'probe';
 
 /** Opens a stream to a host. It never throws: a failure to connect is reported by closing the stream. */
 export type OpenStream = (hostId: number, address: string, kind: HostStreamKind) => FrameStream;

@@ -17,7 +17,12 @@ export class TcpTransport extends StreamTransport {
 
   /** @param tls the dialler for connections to other hosts, or null for unencrypted connections */
   constructor(options: StreamTransportOptions, tls: TlsDialler | null = null) {
-    super(options, (_hostId, address, kind) => new TcpStream(dial(address, tls), kind, options.runtime));
+    // On the wire, a probe is an exchange that ends before its hello. Every release ignores that silently.
+    super(
+      options,
+      (_hostId, address, kind) =>
+        new TcpStream(dial(address, tls), kind === 'probe' ? 'exchange' : kind, options.runtime),
+    );
   }
 
   /** Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients. */

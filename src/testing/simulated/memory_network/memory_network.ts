@@ -1,6 +1,11 @@
 import { assert } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
-import type { FrameStream, HostStreamKind, StreamClose } from '../../../net/transport/frames/frame_stream.js';
+import type {
+  FrameListener,
+  FrameStream,
+  HostStreamKind,
+  StreamClose,
+} from '../../../net/transport/frames/frame_stream.js';
 import { silenceNoticedMs } from '../../../net/transport/limits.js';
 import { healthyLink, MemoryLink, MemoryStream, type LinkPolicy } from './memory_link.js';
 import { StreamTransport, type StreamTransportOptions } from '../../../net/transport/stream_transport.js';
@@ -19,7 +24,7 @@ interface Acceptor {
 interface MemoryConnection {
   readonly from: number;
   readonly to: number;
-  readonly kind: HostStreamKind;
+  readonly kind: Exclude<HostStreamKind, 'probe'>;
   readonly dialler: MemoryStream;
   readonly acceptor: MemoryStream;
   readonly links: readonly MemoryLink[];
@@ -120,6 +125,7 @@ export class MemoryNetwork {
   /** For MemoryTransport: opens a stream from one host to another. */
   open(from: number, hostId: number, address: string, kind: HostStreamKind): FrameStream {
     const to = this.#acceptors.get(address)?.alias ?? hostId;
+    if (kind === 'probe') return this.#openProbe(from, to, address);
     const forward = new MemoryLink(this.#world(from, to), kind === 'exchange');
     const back = new MemoryLink(this.#world(to, from), kind === 'exchange');
     const [dialler, acceptor] = [new MemoryStream(forward), new MemoryStream(back)];
@@ -139,6 +145,18 @@ export class MemoryNetwork {
     });
     forward.send({ kind: 'open' });
     return dialler;
+  }
+
+  /** A probe carries no frames, so it needs no links. It gets no response if either direction is cut. */
+  #openProbe(from: number, to: number, address: string): FrameStream {
+    let listener: FrameListener | null = null;
+    this.#runtime.after(2 * this.#policy.delayMaxMs, () => {
+      if (this.#isCut(from, to) || this.#isCut(to, from)) return;
+      if (this.#acceptors.has(address)) this.#deliver(to, () => this.#deliver(from, () => listener?.opened?.()));
+      else this.#deliver(from, () => listener?.closed({ kind: 'failed', reason: 'the connection was refused' }));
+    });
+    const close = (): void => void (listener = null);
+    return { listen: (given) => void (listener = given), write: () => true, end: close, destroy: close };
   }
 
   /** Handles the first packet of a stream when it reaches its address. */

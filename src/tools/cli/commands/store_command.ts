@@ -30,7 +30,9 @@ export const storeColumns: readonly Column<StoreView>[] = [
   {
     title: 'STATE',
     value: (s) =>
-      [s.state, s.diskFull && 'disk full', s.slowCause && `slow (${s.slowCause})`].filter(Boolean).join(', '),
+      [s.state, s.unreachable && 'unreachable', s.diskFull && 'disk full', s.slowCause && `slow (${s.slowCause})`]
+        .filter(Boolean)
+        .join(', '),
   },
   { title: 'LEADERS', value: (s) => s.leaders },
   { title: 'REPLICAS', value: (s) => s.replicas },

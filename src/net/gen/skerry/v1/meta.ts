@@ -228,6 +228,8 @@ export interface Store {
   slowCause?: string | undefined;
   /** Whether the store's engine uses the native accelerator. Absent if the store has not reported it. */
   accelerated?: boolean | undefined;
+  /** True if the store reports to placement, but most other stores cannot connect to it. Otherwise absent. */
+  unreachable?: boolean | undefined;
 }
 
 /** VersionRange is the range of cluster versions that a server supports, both ends included. */
@@ -1267,6 +1269,7 @@ function createBaseStore(): Store {
     diskFull: false,
     slowCause: undefined,
     accelerated: undefined,
+    unreachable: undefined,
   };
 }
 
@@ -1313,6 +1316,9 @@ export const Store: MessageFns<Store> = {
     }
     if (message.accelerated !== undefined) {
       writer.uint32(160).bool(message.accelerated);
+    }
+    if (message.unreachable !== undefined) {
+      writer.uint32(168).bool(message.unreachable);
     }
     return writer;
   },
@@ -1442,6 +1448,14 @@ export const Store: MessageFns<Store> = {
             message.accelerated = reader.bool();
             continue;
           }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.unreachable = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1473,6 +1487,7 @@ export const Store: MessageFns<Store> = {
     message.diskFull = object.diskFull ?? false;
     message.slowCause = object.slowCause ?? undefined;
     message.accelerated = object.accelerated ?? undefined;
+    message.unreachable = object.unreachable ?? undefined;
     return message;
   },
 };

@@ -152,6 +152,28 @@ export interface StoreReport {
    * acknowledged writes, so they are not in `quarantined`, but count in quarantined_count.
    */
   contradicted: HeldReplica[];
+  /** Absent if the store is of release 0.3.0 or older. */
+  links?: LinkReport | undefined;
+}
+
+/** LinkReport describes the connections of a store to the other stores. */
+export interface LinkReport {
+  /** False until the store has received the list of stores. */
+  storesListed: boolean;
+  /** The listed stores with which it has no Raft connection, whichever of the two dials. */
+  disconnectedStoreIds: number[];
+  failed: FailedLink[];
+  /** How long the store has run without a restart or a pause, in milliseconds. */
+  steadyMs: number;
+}
+
+/** FailedLink names a store to which the reporting store cannot open a connection. */
+export interface FailedLink {
+  storeId: number;
+  /** The time from the first to the last of the consecutive failed attempts, in milliseconds. */
+  failingMs: number;
+  /** The error of the last attempt. It is empty in all but the first links of a long list. */
+  reason: string;
 }
 
 /** RateReport lists the recent requests to keyspaces with a rate limit. */
@@ -1365,6 +1387,7 @@ function createBaseStoreReport(): StoreReport {
     rates: undefined,
     accelerated: undefined,
     contradicted: [],
+    links: undefined,
   };
 }
 
@@ -1441,6 +1464,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     for (const v of message.contradicted) {
       HeldReplica.encode(v!, writer.uint32(330).fork()).join();
+    }
+    if (message.links !== undefined) {
+      LinkReport.encode(message.links, writer.uint32(402).fork()).join();
     }
     return writer;
   },
@@ -1650,6 +1676,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.contradicted.push(HeldReplica.decode(reader, reader.uint32()));
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.links = LinkReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1702,6 +1736,192 @@ export const StoreReport: MessageFns<StoreReport> = {
       object.rates !== undefined && object.rates !== null ? RateReport.fromPartial(object.rates) : undefined;
     message.accelerated = object.accelerated ?? undefined;
     message.contradicted = object.contradicted?.map((e) => HeldReplica.fromPartial(e)) || [];
+    message.links =
+      object.links !== undefined && object.links !== null ? LinkReport.fromPartial(object.links) : undefined;
+    return message;
+  },
+};
+
+function createBaseLinkReport(): LinkReport {
+  return { storesListed: false, disconnectedStoreIds: [], failed: [], steadyMs: 0 };
+}
+
+export const LinkReport: MessageFns<LinkReport> = {
+  encode(message: LinkReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storesListed !== false) {
+      writer.uint32(8).bool(message.storesListed);
+    }
+    if (message.disconnectedStoreIds.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.disconnectedStoreIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    for (const v of message.failed) {
+      FailedLink.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.steadyMs !== 0) {
+      writer.uint32(32).uint64(message.steadyMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LinkReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLinkReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storesListed = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.disconnectedStoreIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.disconnectedStoreIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.failed.push(FailedLink.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.steadyMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LinkReport>): LinkReport {
+    return LinkReport.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LinkReport>): LinkReport {
+    const message = createBaseLinkReport();
+    message.storesListed = object.storesListed ?? false;
+    message.disconnectedStoreIds = object.disconnectedStoreIds?.map((e) => e) || [];
+    message.failed = object.failed?.map((e) => FailedLink.fromPartial(e)) || [];
+    message.steadyMs = object.steadyMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseFailedLink(): FailedLink {
+  return { storeId: 0, failingMs: 0, reason: '' };
+}
+
+export const FailedLink: MessageFns<FailedLink> = {
+  encode(message: FailedLink, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeId !== 0) {
+      writer.uint32(8).uint64(message.storeId);
+    }
+    if (message.failingMs !== 0) {
+      writer.uint32(16).uint64(message.failingMs);
+    }
+    if (message.reason !== '') {
+      writer.uint32(26).string(message.reason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FailedLink {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFailedLink();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.failingMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FailedLink>): FailedLink {
+    return FailedLink.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FailedLink>): FailedLink {
+    const message = createBaseFailedLink();
+    message.storeId = object.storeId ?? 0;
+    message.failingMs = object.failingMs ?? 0;
+    message.reason = object.reason ?? '';
     return message;
   },
 };

@@ -1,0 +1,66 @@
+import type { LinkReport } from '../../src/net/gen/skerry/v1/placement.js';
+import { linkFailureMs } from '../limits.js';
+
+/** A store cannot open a connection to another one, although both are running. */
+export interface BrokenLink {
+  readonly fromStoreId: number;
+  readonly toStoreId: number;
+  /** The error of the last attempt, or an empty string if it was not reported. */
+  readonly reason: string;
+}
+
+/** The last link report of a store that placement hears from, and when it arrived. */
+export interface LinkObservation {
+  readonly links: LinkReport;
+  readonly atMs: number;
+}
+
+/**
+ * What the stores' reports say about the network between them at one point in time. A store of an earlier
+ * release sends no such report, so nothing is claimed about it.
+ */
+export class StoreLinks {
+  /** The broken links by the store at which they end. */
+  readonly broken = new Map<number, BrokenLink[]>();
+  readonly #observations: ReadonlyMap<number, LinkObservation>;
+
+  constructor(observations: ReadonlyMap<number, LinkObservation>) {
+    this.#observations = observations;
+    for (const [fromStoreId, from] of observations) {
+      for (const { storeId: toStoreId, failingMs, reason } of from.links.failed) {
+        const to = observations.get(toStoreId);
+        if (to === undefined) continue;
+        // Only the time counts in which the target is known to have run. Otherwise a restart or a pause
+        // would look like a network fault.
+        const sinceMs = Math.max(from.atMs - failingMs, to.atMs - to.links.steadyMs);
+        if (Math.min(from.atMs, to.atMs) - sinceMs < linkFailureMs) continue;
+        const links = this.broken.get(toStoreId) ?? [];
+        links.push({ fromStoreId, toStoreId, reason });
+        this.broken.set(toStoreId, links);
+      }
+    }
+  }
+
+  /** Whether most of the other stores cannot connect to this one. */
+  isUnreachable(storeId: number): boolean {
+    return 2 * (this.broken.get(storeId)?.length ?? 0) > Math.max(0, this.#observations.size - 1);
+  }
+
+  /** Whether one store is not known to be unable to send a replica to the other, even for a moment. */
+  maySend(fromStoreId: number, toStoreId: number): boolean {
+    const [from, to] = [this.#observations.get(fromStoreId)?.links, this.#observations.get(toStoreId)?.links];
+    if (fromStoreId === toStoreId || from === undefined || to === undefined) return true;
+    return isConnectedTo(to, fromStoreId) && !from.failed.some(({ storeId }) => storeId === toStoreId);
+  }
+
+  /** Whether another store has been connected to this one well after `sinceMs`, which proves that it runs. */
+  isSeenAfter(storeId: number, sinceMs: number): boolean {
+    return [...this.#observations].some(
+      ([id, { links, atMs }]) => id !== storeId && atMs - sinceMs > linkFailureMs && isConnectedTo(links, storeId),
+    );
+  }
+}
+
+function isConnectedTo({ storesListed, disconnectedStoreIds }: LinkReport, storeId: number): boolean {
+  return storesListed && !disconnectedStoreIds.includes(storeId);
+}
