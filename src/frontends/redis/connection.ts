@@ -2,7 +2,7 @@ import type { Identity } from '../../model/identity.js';
 import { redactSecrets } from '../../base/redact.js';
 import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
-import { areaStart, slots as slotCount, distinctSlots } from './data/rows.js';
+import { areaStart, distinctSlots } from './data/rows.js';
 import {
   type Frontend,
   type OpenTransaction,
@@ -23,6 +23,7 @@ import {
 import { OutputAccount } from './output_account.js';
 import { peerCommand } from './peers.js';
 import { type CommandEffect, PipelineOrder } from './pipeline_order.js';
+import { PipelineQueue } from './pipeline_queue.js';
 import { CommandFormError, Push, queued, RedisError, type Reply, Several, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
@@ -93,6 +94,7 @@ export class Connection extends RedisSession {
   #malformed: RedisError | null = null;
   #runsExclusively = false;
   readonly #order = new PipelineOrder();
+  readonly #queue = new PipelineQueue(this.frontend.queues, this.frontend.runtime, this.id);
   #isPaused = false;
   #willFlush = false;
   #isEnded = false;
@@ -307,33 +309,40 @@ export class Connection extends RedisSession {
       single: isSingle ? { command, args } : undefined,
       settle: (reply) => this.#settle(pending, reply),
     };
-    const { queues } = this.frontend;
+    const { queues, waiters } = this.frontend;
+    const serveWaiters = (): void => command.adds && waiters.serve(command.adds(args), task.database ?? 0);
     if (command.readsOtherKeys?.(args) === true) {
       this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, settle })));
-      if (command.adds !== undefined) this.frontend.waiters.serve(command.adds(args), this.database);
+      serveWaiters();
       return;
     }
     const isUnordered = command.access === 'read' || !this.frontend.ordersPipelines;
-    this.#startInOrder(command.isScript === true ? 'script' : isUnordered ? 'read' : 'write', pending, (isQueued) => {
-      const queue = slotCount + this.id;
-      queues.submit(isQueued ? { ...task, slots: [...slots, queue], isOrdered: true, single: undefined } : task);
-      if (command.adds !== undefined) this.frontend.waiters.serve(command.adds(args), this.database);
+    const effect = command.isScript === true ? 'script' : isUnordered ? 'read' : 'write';
+    this.#startInOrder(effect, pending, (isQueued, isAlone) => {
+      if (isQueued) return this.#queue.add(task, keys, isAlone, serveWaiters);
+      queues.submit(task);
+      serveWaiters();
     });
   }
 
   /** `start` learns whether the command must join the queue of the connection. */
-  #startInOrder(effect: CommandEffect, pending: PendingReply, start: (isQueued: boolean) => void): void {
+  #startInOrder(
+    effect: CommandEffect,
+    pending: PendingReply,
+    start: (isQueued: boolean, isAlone: boolean) => void,
+  ): void {
+    const begin = (isAlone: boolean): void => start(this.#order.start(effect, pending, isAlone), isAlone);
     const isFirst = this.#pendingReplies[0] === pending;
     if (isFirst || this.#order.fits(effect)) {
       // The held requests still include this one.
-      start(this.#order.start(effect, pending, isFirst && this.#held.length <= 1));
+      begin(isFirst && this.#held.length <= 1);
       return;
     }
     this.#runsExclusively = true;
     // The flush that sends the earlier replies calls this, and then continues with the later requests.
     pending.begin = () => {
       this.#runsExclusively = false;
-      start(this.#order.start(effect, pending, this.#held.length === 0));
+      begin(this.#held.length === 0);
     };
   }
 

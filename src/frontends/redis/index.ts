@@ -25,6 +25,7 @@
  * - notifications/: keyspace notifications. settings.ts: the settings that CONFIG SET changes.
  * - monitoring/: the figures of INFO and SLOWLOG.
  * - index_builds.ts: adds rank indexes to the sorted sets of earlier cluster versions.
+ * - pipeline_queue.ts, shard_probes.ts: keep the commands of a pipeline away from unavailable shards.
  * - waiters.ts: clients that are blocked until a collection has elements.
  *
  * Guarantees:

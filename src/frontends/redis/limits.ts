@@ -66,6 +66,12 @@ export const concurrentReadsMax = 16;
 export const commandMsMax = 120_000;
 /** How long a command waits for a shard that does not respond. */
 export const requestMsMax = 10_000;
+/** How long a shard counts as available after a probe. A pipeline can include a failed shard for this long. */
+export const shardRespondedMsMax = 500;
+/** How long a command whose shards have responded waits for the probes of the commands behind it. */
+export const probesWaitMs = 20;
+/** After a batch has failed, its commands run again if their shards respond within this time. */
+export const probesAfterFailureMs = 1_000;
 /** A key row has a prefix of 4 bytes, including the slot. An element row has 10 more around the key. */
 export const redisKeyBytesMax: number = keyBytesMax - 4;
 /**

@@ -1,14 +1,16 @@
 import { toMapKey } from '../../model/encoded_key.js';
 import { must } from '../../base/assert.js';
+import { within } from '../../base/runtime.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
 import type { RedisCommand } from './commands/command.js';
 import { keyRowIn, type RedisRow } from './data/rows.js';
 import { checkWritable } from './data/version_checks.js';
-import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
+import { commandMsMax, probesAfterFailureMs, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
+import { ShardProbes } from './shard_probes.js';
 import { incompleteReason, readOnlyReason } from '../../model/mirror_state.js';
 
 /** The errors that one command of a batch can cause by itself. */
@@ -39,6 +41,8 @@ interface Put {
 export interface Task extends BatchTask {
   /** The queues that the task joins. A number above those of the slots stands for a connection. */
   readonly slots: readonly number[];
+  /** The rows of all keys that an ordered command names, including those that it only writes. */
+  readonly namedRows?: readonly Buffer[];
   /** True if the task must not be batched with others. */
   readonly isExclusive?: boolean;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
@@ -63,6 +67,7 @@ export interface Task extends BatchTask {
  * A command that only reads or only replaces the row of one key needs no transaction.
  */
 export class SlotQueues {
+  readonly probes: ShardProbes;
   readonly #options: BatchOptions;
   readonly #waiting = new Map<number, Task[]>();
   readonly #busy = new Set<number>();
@@ -70,6 +75,7 @@ export class SlotQueues {
 
   constructor(options: BatchOptions) {
     this.#options = options;
+    this.probes = new ShardProbes(options.client, options.runtime);
   }
 
   submit(task: Task): void {
@@ -231,6 +237,8 @@ export class SlotQueues {
         !commandErrorCodes.has(error.code) &&
         error.details['reason'] !== readOnlyReason;
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
+      const hasTimedOut = isClusterError && error.code === 'DEADLINE_EXCEEDED';
+      if (hasTimedOut && tasks.length > 1 && tasks[0]?.isOrdered === true) return this.#runAvailable(tasks, error);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
       return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => toErrorReply(error));
     }
@@ -241,6 +249,23 @@ export class SlotQueues {
     const replies: Reply[] = [];
     for (const task of tasks) replies.push(...(await this.#run([task])));
     return replies;
+  }
+
+  /** Runs a batch that has timed out without effect again, without the tasks whose shards do not respond. */
+  async #runAvailable(tasks: readonly Task[], error: SkerryError): Promise<Reply[]> {
+    const responsive = new Set<Task>();
+    const probing = tasks.map(async (task) => {
+      const errors = await Promise.all((task.namedRows ?? []).map((row) => this.probes.probe(row)));
+      if (errors.every((one) => one === null)) responsive.add(task);
+    });
+    await within(this.#options.runtime, probesAfterFailureMs, Promise.all(probing));
+    const rest = tasks.filter((task) => responsive.has(task));
+    // If all shards respond, the cause is unknown, and another attempt could double the delay.
+    const replies = rest.length === 0 || rest.length === tasks.length ? [] : await this.#run(rest);
+    return tasks.map((task): Reply => {
+      const reply: Reply | undefined = replies[rest.indexOf(task)];
+      return reply === undefined ? toErrorReply(error) : reply;
+    });
   }
 
   /** Serves a batch with one plain read, if all its commands only read the same row. */
