@@ -53,6 +53,15 @@ export class Channels {
     return all.length;
   }
 
+  /** Returns the number of deliveries that a message would have. */
+  countReceivers(audience: Exclude<Audience, 'pattern'>, channel: Buffer): number {
+    let count = this.count(audience, channel.toString('latin1'));
+    for (const [name, pattern] of audience === 'channel' ? this.#patterns : []) {
+      if (pattern.matches(channel)) count += this.count('pattern', name);
+    }
+    return count;
+  }
+
   /** Returns the subscribed channels or patterns in latin1. */
   names(audience: Audience): string[] {
     return [...this.#subscribers[audience].keys()];

@@ -9,6 +9,7 @@ import type { RedisCaller, RedisCommand, Commands } from './commands/command.js'
 import type { Cursors } from './cursors.js';
 import type { Keys } from './data/keys.js';
 import { distinctSlots } from './data/rows.js';
+import type { SnapshotReads } from './data/snapshot_reads.js';
 import type { KeyCensus } from './monitoring/key_census.js';
 import type { SlowLog } from './monitoring/slow_log.js';
 import type { Statistics } from './monitoring/statistics.js';
@@ -34,6 +35,7 @@ export interface Frontend {
   readonly queues: SlotQueues;
   readonly waiters: BlockedClients;
   readonly cursors: Cursors;
+  readonly snapshots: SnapshotReads;
   readonly nodes: Nodes;
   readonly channels: Channels;
   readonly peers: Peers;

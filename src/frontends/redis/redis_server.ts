@@ -15,6 +15,7 @@ import { keyspaceCommandsWithin } from './commands/keyspace.js';
 import { publish, publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
 import { evenSplitKeys } from './data/rows.js';
+import { SnapshotReads } from './data/snapshot_reads.js';
 import { Cursors } from './cursors.js';
 import type { Frontend } from './frontend.js';
 import { GarbageCollector } from './garbage.js';
@@ -217,6 +218,7 @@ export class RedisServer {
       admit,
       streams: this.#options.streams,
       cursors: new Cursors(),
+      snapshots: new SnapshotReads(client),
       settings,
       notifier,
       census,

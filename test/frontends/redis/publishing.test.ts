@@ -28,6 +28,14 @@ t.test('messages reach the subscribers on all stores in order', async (t) => {
   t.strictSame(await one.pubsub('NUMSUB', 'news', 'none'), ['news', 1, 'none', 0]);
   t.strictSame((await one.pubsub('CHANNELS')).sort(), ['news', 'other']);
   t.equal(await one.pubsub('NUMPAT'), 1);
+  for (const redis of [one, connect(ports[2])]) {
+    t.equal(await redis.eval("return redis.call('publish', 'news', 'x')", 0), 2, 'a script counts all receivers');
+    t.strictSame(await redis.multi().publish('news', 'x').publish('none', 'x').publish('news', 'x').exec(), [
+      [null, 2],
+      [null, 0],
+      [null, 2],
+    ]);
+  }
   await two.unsubscribe('news');
   t.equal(await one.publish('news', 'x'), 1);
 });

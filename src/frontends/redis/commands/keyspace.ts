@@ -1,17 +1,9 @@
-import type { RedisRowRange } from '../data/row_transaction.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import { readKeyType } from '../data/keys.js';
-import {
-  allDatabaseRows,
-  areaStart,
-  databaseOfRow,
-  databaseRows,
-  keyOfRow,
-  slotOfRow,
-  slots,
-  type RedisRow,
-} from '../data/rows.js';
+import { allDatabaseRows, areaStart, databaseOfRow, databaseRows, keyOfRow, slotOfRow, slots } from '../data/rows.js';
+import type { RowSource } from '../data/snapshot_reads.js';
 import { swapDatabases } from '../data/swap_databases.js';
+import { flushRows } from '../flush.js';
 import { Pattern } from '../glob.js';
 import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { keyPageRowsMin, scannedRowsMax } from '../limits.js';
@@ -28,7 +20,7 @@ import { parseDatabase, parseInt64Argument } from './numbers.js';
 interface DatabaseView {
   readonly frontend: Frontend;
   readonly database: number;
-  readonly rows: { scan(range: RedisRowRange): AsyncIterable<RedisRow & { readonly key: Buffer }> };
+  readonly rows: RowSource;
 }
 
 const any: ScanFilter = { pattern: null, type: null };
@@ -109,14 +101,13 @@ async function randomKey(view: DatabaseView): Promise<Reply> {
   return null;
 }
 
-/** Deletes shard by shard, not atomically. Concurrent writes may survive. */
 function flushCommand(scope: 'database' | 'all'): SessionCommand {
   const run: SessionCommand['run'] = async (session, args) => {
     if (!['', 'SYNC', 'ASYNC'].includes(args.map(toKeyword).join(' '))) throw syntaxError();
     const { client, settings } = session.frontend;
     const database = scope === 'all' ? undefined : session.database;
     if (isNotified(settings.eventFlags, 'x')) await client.deleteRangeByShard({ prefix: expiryIndexPrefix(database) });
-    await client.deleteRangeByShard(database === undefined ? allDatabaseRows : databaseRows(database));
+    await flushRows(client, database === undefined ? allDatabaseRows : databaseRows(database));
     return ok;
   };
   return { isExclusive: true, access: 'write', arity: -1, run };
@@ -138,25 +129,30 @@ function swap(session: RedisSession, [first = none, second = none]: Request): Re
 
 interface KeyspaceRead {
   readonly arity: number;
+  /** True if the reply describes the whole database at one point in time. */
+  readonly needsSnapshot?: boolean;
   readonly run: (view: DatabaseView, args: Request) => Promise<Reply>;
 }
 
 function defineReads<T>(define: (read: KeyspaceRead) => T): Readonly<Record<string, T>> {
   return {
     SCAN: define({ arity: -2, run: scan }),
-    KEYS: define({ arity: 2, run: listKeys }),
-    DBSIZE: define({ arity: 1, run: countKeys }),
+    KEYS: define({ arity: 2, needsSnapshot: true, run: listKeys }),
+    DBSIZE: define({ arity: 1, needsSnapshot: true, run: countKeys }),
     RANDOMKEY: define({ arity: 1, run: randomKey }),
   };
 }
 
 /** The commands on all keys. They require a grant for the whole keyspace. */
 export const keyspaceCommands: SessionCommands = {
-  ...defineReads<SessionCommand>(({ arity, run }) => ({
+  ...defineReads<SessionCommand>(({ arity, needsSnapshot = false, run }) => ({
     arity,
     isExclusive: true,
     access: 'read',
-    run: ({ frontend, database }, args) => run({ frontend, database, rows: frontend.client }, args),
+    run: ({ frontend, database }, args) => {
+      const read = (rows: RowSource): Promise<Reply> => run({ frontend, database, rows }, args);
+      return needsSnapshot ? frontend.snapshots.read(read) : read(frontend.client);
+    },
   })),
   FLUSHDB: flushCommand('database'),
   FLUSHALL: flushCommand('all'),

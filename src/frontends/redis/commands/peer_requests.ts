@@ -16,6 +16,8 @@ function handlePubSubRequest(channels: Channels, verb: string, where: string, ar
   switch (verb) {
     case 'PUBLISH':
       return audience === 'pattern' ? 0 : channels.deliver(audience, args[0] ?? none, args[1] ?? none);
+    case 'RECEIVERS':
+      return audience === 'pattern' ? 0 : channels.countReceivers(audience, args[0] ?? none);
     case 'NAMES':
       return channels.names(audience);
     case 'COUNTS':

@@ -1,4 +1,5 @@
 import type { Audience, Channels } from '../channels.js';
+import type { RowTransaction } from '../data/row_transaction.js';
 import type { RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
 import { patternBytesMax, subscriptionsMax } from '../limits.js';
@@ -23,21 +24,31 @@ export async function publish(
   [channel = none, message = none]: Request,
 ): Promise<number> {
   const here = channels.deliver(where, channel, message);
-  const elsewhere = await peers.sendRequest(['PUBLISH', where, channel, message]);
-  return elsewhere.reduce((sum: number, count) => sum + Number(count), here);
+  return here + sumCounts(await peers.sendRequest(['PUBLISH', where, channel, message]));
+}
+
+function sumCounts(replies: readonly unknown[]): number {
+  return replies.reduce((sum: number, count) => sum + Number(count), 0);
 }
 
 /**
  * PUBLISH in transactions and scripts. The message is sent only after their changes are durable, so the reply
- * counts only this store's subscribers.
+ * counts the subscribers beforehand. A batch asks the other stores once for each channel.
  */
 export function publishingWithin(channels: Channels, peers: Peers): Commands {
-  const publishCommand = (where: PublishScope): RedisCommand =>
-    onKey('write', 3, ({ tx }, args) => {
-      checkNames(args.slice(0, 1));
+  const publishCommand = (where: PublishScope): RedisCommand => {
+    const countsByBatch = new WeakMap<RowTransaction, Map<string, number>>();
+    return onKey('write', 3, async ({ tx }, args) => {
+      const channel = argument(args, 0);
+      checkNames([channel]);
       tx.afterCommit(() => void publish(channels, peers, where, args));
-      return channels.count(where, argument(args, 0).toString('latin1'));
+      const counts = countsByBatch.get(tx) ?? new Map<string, number>();
+      const name = channel.toString('latin1');
+      const elsewhere = counts.get(name) ?? sumCounts(await peers.sendRequest(['RECEIVERS', where, channel]));
+      countsByBatch.set(tx, counts.set(name, elsewhere));
+      return channels.countReceivers(where, channel) + elsewhere;
     });
+  };
   return { PUBLISH: publishCommand('channel'), SPUBLISH: publishCommand('shard') };
 }
 
