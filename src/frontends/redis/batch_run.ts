@@ -29,6 +29,8 @@ export interface BatchOptions extends Pick<RowTransactionOptions, 'discard' | 'b
 
 interface BatchResult {
   readonly replies: Reply[];
+  /** For each script, the key rows that it has read and changed. */
+  readonly changedRows: ReadonlyMap<BatchTask, ReadonlySet<string>>;
   /** The views that the tasks have used. Run their effects after the commit. */
   readonly views: readonly RowTransaction[];
 }
@@ -51,11 +53,14 @@ export async function runBatch(
   const isConcurrent = tasks.every(({ isReadOnly, isOrdered }) => isReadOnly === true && isOrdered !== true);
   const lanes = isConcurrent ? Math.min(tasks.length, concurrentReadsMax) : 1;
   const replies = new Array<Reply>(tasks.length).fill(null);
+  const changedRows = new Map<BatchTask, Set<string>>();
   const runLane = async (lane: number): Promise<RowTransaction> => {
     const tx = new RowTransaction(transaction, options);
     const own = tasks.filter((_task, at) => at % lanes === lane);
     for (const [at, task] of own.entries()) {
       tx.begin(own.slice(at + 1));
+      tx.changedKeyRows = task.scriptArgs === undefined ? null : new Set();
+      if (tx.changedKeyRows !== null) changedRows.set(task, tx.changedKeyRows);
       const keys = new Keys(tx, runtime, task.database);
       replies[at * lanes + lane] = await tx.runAtomically(() => task.run(keys));
     }
@@ -64,7 +69,7 @@ export async function runBatch(
     if (lanes === 1) tx.end();
     return tx;
   };
-  return { replies, views: await Promise.all(Array.from({ length: lanes }, (_, lane) => runLane(lane))) };
+  return { replies, changedRows, views: await Promise.all(Array.from({ length: lanes }, (_, lane) => runLane(lane))) };
 }
 
 /** Skips oversized keys. They are rejected when their command accesses them. */

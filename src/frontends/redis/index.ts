@@ -26,6 +26,7 @@
  * - monitoring/: the figures of INFO and SLOWLOG.
  * - index_builds.ts: adds rank indexes to the sorted sets of earlier cluster versions.
  * - pipeline_queue.ts, shard_probes.ts: keep the commands of a pipeline away from unavailable shards.
+ * - shared_rows.ts: predicts the keys for which the runs of a script compete.
  * - waiters.ts: clients that are blocked until a collection has elements.
  *
  * Guarantees:

@@ -167,6 +167,11 @@ export const compiledScriptBytesMax = 1024 * 1024;
 /** The number and total size of the scripts cached for EVALSHA. Loaded scripts are also in the keyspace. */
 export const scriptsKnownMax = 1_000;
 export const scriptsKnownBytesMax: number = 64 * 1024 * 1024;
+/** A key is shared if this many runs of a script in a row have changed it. Only a run's first keys count. */
+export const sharedRowRunsMin = 3;
+export const sharedRowsMax = 8;
+/** The bytes of a source or key by which those runs are told apart. A digest fits completely. */
+export const scriptNameBytes = 128;
 /** The lines that one script can log. Further lines are dropped. */
 export const scriptLogsMax = 1_000;
 /** The initial number of shards in the keyspace. They later split and merge by load and size. */

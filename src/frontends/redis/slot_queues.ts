@@ -11,6 +11,7 @@ import { commandMsMax, probesAfterFailureMs, redisKeyBytesMax, requestMsMax, sha
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import { ShardProbes } from './shard_probes.js';
+import { SharedRows } from './shared_rows.js';
 import { incompleteReason, readOnlyReason } from '../../model/mirror_state.js';
 
 /** The errors that one command of a batch can cause by itself. */
@@ -71,6 +72,7 @@ export class SlotQueues {
   readonly #options: BatchOptions;
   readonly #waiting = new Map<number, Task[]>();
   readonly #busy = new Set<number>();
+  readonly #sharedRows = new SharedRows();
   #puts: Put[] = [];
 
   constructor(options: BatchOptions) {
@@ -231,6 +233,8 @@ export class SlotQueues {
     try {
       return await (this.#readSameRow(tasks) ?? this.#transact(tasks, writesAhead, extend));
     } catch (error) {
+      // A key that was only predicted must not fail the next runs too.
+      for (const task of tasks) this.#sharedRows.record(task, []);
       // On a standby, a write must not fail the reads that share its batch.
       const isClusterError =
         error instanceof SkerryError &&
@@ -289,12 +293,13 @@ export class SlotQueues {
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
-        keys: isReadOnly ? undefined : tasks.flatMap(knownRows),
+        keys: isReadOnly ? undefined : tasks.flatMap((task) => [...knownRows(task), ...this.#sharedRows.predict(task)]),
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
         isIndependent: true,
       },
     );
+    for (const [task, rows] of value.changedRows) this.#sharedRows.record(task, [...rows]);
     for (const tx of value.views) tx.runEffects();
     return value.replies;
   }

@@ -81,6 +81,8 @@ export class RowTransaction {
   resumedAtMs: number | null = null;
   /** If set, it is called with the key of each row that is about to be written. */
   beforeWrite: ((key: Buffer) => void) | null = null;
+  /** If set, it collects the key rows that are written after they were read, as latin1 strings. */
+  changedKeyRows: Set<string> | null = null;
   /** The commands of the batch that follow the current one. */
   laterCommands: readonly BatchedCommand[] = [];
   /** The value of the last pop that has read ahead, followed by the values of the next pops. */
@@ -399,6 +401,7 @@ export class RowTransaction {
   #rememberKeyRow(key: Buffer, row: RedisRow | null): void {
     const name = toMapKey(key);
     if (!this.#keyRows.has(name)) return;
+    this.changedKeyRows?.add(name);
     const written = row && { value: row.value, tag: row.tag, expiresAtMs: row.expiresAtMs, revision: 0 };
     this.#keyRows.set(name, Promise.resolve(written));
   }
