@@ -29,13 +29,9 @@ export class LoadBalancer {
     return [...this.#routes.values()].filter((backend) => backend === port).length;
   }
 
-  disconnectAll(): void {
-    for (const client of this.#routes.keys()) client.destroy();
-  }
-
   close(): void {
     this.#server.close();
-    this.disconnectAll();
+    for (const client of this.#routes.keys()) client.destroy();
   }
 
   async #forward(client: Socket): Promise<void> {

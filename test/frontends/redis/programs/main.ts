@@ -26,13 +26,29 @@ const python = join(environment, 'bin/python');
 /** This timeout only detects a program that hangs. */
 const programMsMax = 30 * 60_000;
 
+const goPrograms = join(environment, 'go-programs');
+/** These are installed on demand, like the Python packages, because no test of CI needs them. */
+const nodePackages = [
+  'bee-queue@2.0.0',
+  'socket.io@4.8.4',
+  'socket.io-client@4.8.4',
+  '@socket.io/redis-streams-adapter@0.3.1',
+];
+
+const compiled = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
+
 const programs: Readonly<Record<string, readonly [string, ...string[]]>> = {
   rq: [python, 'rq_jobs.py'],
   celery: [python, 'celery_tasks.py'],
   django: [python, 'django_cache.py'],
   'flask-limiter': [python, 'flask_limits.py'],
   'consumer-group': [python, 'consumer_group.py'],
-  bullmq: [process.execPath, fileURLToPath(new URL('bullmq_jobs.js', import.meta.url))],
+  dramatiq: [python, 'dramatiq_tasks.py'],
+  bullmq: [process.execPath, compiled('bullmq_jobs.js')],
+  'bee-queue': [process.execPath, compiled('bee_queue_jobs.js')],
+  'socket.io': [process.execPath, compiled('socket_io_broadcasts.js')],
+  asynq: [goPrograms, 'asynq'],
+  redsync: [goPrograms, 'redsync'],
 };
 
 /** The servers behind the load balancer. */
@@ -57,27 +73,28 @@ async function startStores(): Promise<Servers> {
   return { balancer, kill, stop: () => cluster.stop() };
 }
 
-/** A single Valkey shows what the programs do without Skerry. Its fault is the loss of all connections. */
+/** A Valkey that syncs each write shows what the programs do without Skerry. It is killed and restarted. */
 async function startReference(): Promise<Servers> {
-  const valkey = await startValkey();
+  const valkey = await startValkey('valkey-server', ['--appendonly', 'yes', '--appendfsync', 'always']);
   const balancer = await LoadBalancer.start(() => [valkey.port]);
   const kill: Servers['kill'] = async () => {
-    balancer.disconnectAll();
+    await valkey.restart();
+    console.log('  killed and restarted Valkey');
     return () => Promise.resolve();
   };
   return { balancer, kill, stop: () => valkey.stop() };
 }
 
+function runTool(program: string, args: readonly string[], cwd = sources): void {
+  const { status, error } = spawnSync(program, args, { cwd, stdio: 'inherit' });
+  if (status !== 0) throw new Error(`${program} ${args.join(' ')} failed`, { cause: error });
+}
+
 function installPythonPackages(): void {
   const [wanted, installed] = [join(sources, 'requirements.txt'), join(environment, 'requirements.txt')];
   if (existsSync(installed) && readFileSync(installed).equals(readFileSync(wanted))) return;
-  for (const [program = '', ...args] of [
-    ['python3', '-m', 'venv', environment],
-    [python, '-m', 'pip', 'install', '--quiet', '--no-compile', '--requirement', wanted],
-  ]) {
-    const { status, error } = spawnSync(program, args, { stdio: 'inherit' });
-    if (status !== 0) throw new Error(`${program} ${args.join(' ')} failed`, { cause: error });
-  }
+  runTool('python3', ['-m', 'venv', environment]);
+  runTool(python, ['-m', 'pip', 'install', '--quiet', '--no-compile', '--requirement', wanted]);
   copyFileSync(wanted, installed);
 }
 
@@ -122,6 +139,13 @@ if (names.some((name) => programs[name] === undefined) || faults.length === 0 ||
   process.exit(2);
 }
 if (names.some((name) => programs[name]?.[0] === python)) installPythonPackages();
+if (names.some((name) => programs[name]?.[0] === goPrograms)) {
+  runTool('go', ['build', '-o', goPrograms], join(sources, 'go'));
+}
+if (names.includes('bee-queue') || names.includes('socket.io')) {
+  const flags = ['--prefix', environment, '--silent', '--prefer-offline', '--ignore-scripts', '--no-audit'];
+  runTool('npm', ['install', ...flags, ...nodePackages]);
+}
 const servers = await (values.valkey === true ? startReference() : startStores());
 const results: boolean[] = [];
 try {
