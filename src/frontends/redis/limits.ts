@@ -66,7 +66,7 @@ export const concurrentReadsMax = 16;
 export const commandMsMax = 120_000;
 /** How long a command waits for a shard that does not respond. */
 export const requestMsMax = 10_000;
-/** How long a shard counts as available after a probe. A pipeline can include a failed shard for this long. */
+/** How long a probe's response counts. A pipeline can include a shard that has failed for this long. */
 export const shardRespondedMsMax = 500;
 /** How long a command whose shards have responded waits for the probes of the commands behind it. */
 export const probesWaitMs = 20;

@@ -12,7 +12,7 @@ type Script = Pick<BatchTask, 'scriptArgs' | 'keys' | 'database'>;
  * A wrong guess costs a read and a wait. It does not change the result.
  */
 export class SharedRows {
-  /** For each script, least recently used first: the key rows of its last run, and in how many runs in a row. */
+  /** By script, least recently used first: the consecutive runs that have changed each key row. */
   readonly #scripts = new Map<string, ReadonlyMap<string, number>>();
 
   /** Returns the key rows that the next run will probably change. */
