@@ -52,6 +52,10 @@ export const placementConfigSchema = z.object({
     .string()
     .default('127.0.0.1:0')
     .describe('host:port of the web dashboard; port 0 selects a free port, and an empty value disables it'),
+  clusterName: z
+    .string()
+    .default('')
+    .describe('name of the cluster in the dashboard, which otherwise shows its id; set it on all members'),
   openAccess: z
     .boolean()
     .default(false)

@@ -200,7 +200,7 @@ export class PlacementServer {
     }
     const registry = placementRegistry(member);
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
-    const handlers = dashboardService(member, member.options.dialStore);
+    const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
     this.#grpc = await startGrpcServer({
       address: listenAddress(config),
       tls: this.#tls?.accepting,

@@ -1,4 +1,5 @@
 import type { Permissions } from '../../src/access/permissions.js';
+import type { ClusterNamed } from '../../src/model/dashboard_responses.js';
 import { DashboardService, type LookRequest, type LookResponse } from '../../src/net/gen/skerry/v1/dashboard.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -23,13 +24,17 @@ export type DashboardHandlers = Readonly<Record<'look', UnaryHandler<LookRequest
  * compute. The leader therefore caches each response, for a time proportional to its cost. This limits the
  * dashboard to a small share of the leader's time, regardless of the number of browsers of each user.
  */
-export function dashboardService(member: PlacementMember, dial: Dial): DashboardHandlers {
+export function dashboardService(member: PlacementMember, dial: Dial, clusterName = ''): DashboardHandlers {
+  const toJson = (page: object): string => {
+    const named: ClusterNamed = { clusterName: clusterName === '' ? `cluster ${member.state.clusterId}` : clusterName };
+    return JSON.stringify({ ...page, ...named });
+  };
   const cache = new Map<string, CachedResponse>();
   let cached: LeaderWork | null = null;
   return {
     look: atLeader(member, DashboardService.look, async ({ page, about }, context) => {
       // Entries are read from the stores, and are never cached.
-      if (page === 'data') return { json: JSON.stringify(await readDataPage(context, about, dial)) };
+      if (page === 'data') return { json: toJson(await readDataPage(context, about, dial)) };
       const { work } = context;
       if (cached !== work) cache.clear();
       cached = work;
@@ -39,7 +44,7 @@ export function dashboardService(member: PlacementMember, dial: Dial): Dashboard
       const name = JSON.stringify([page, about, permissions?.user]);
       const known = cache.get(name);
       if (known?.permissions === permissions && beganMs < known.untilMs) return { json: known.json };
-      const json = JSON.stringify(buildPage(context, page, about));
+      const json = toJson(buildPage(context, page, about));
       cache.delete(name);
       const nowMs = runtime.nowMs();
       cache.set(name, {

@@ -7,9 +7,9 @@ import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { type KeyMeasure, measures, project } from '../view/key_columns.js';
+import { type FindLoad, type KeyMeasure, measures, project } from '../view/key_columns.js';
 
-type Observed = Pick<LeaderWork, 'view' | 'history'>;
+type Observed = Pick<LeaderWork, 'view' | 'history' | 'activity'>;
 
 /**
  * Builds the heat map of one keyspace by key and time. Rows are the ranges of the current shards, with
@@ -49,11 +49,12 @@ export function chooseKeyspace(state: ClusterState, requested: string): Keyspace
 }
 
 function buildHeatMap(
-  { view, history }: Observed,
+  { view, history, activity }: Observed,
   { keyspaceId }: KeyspaceRecord,
   measure: KeyMeasure,
 ): Pick<KeyMap, 'columnsAtS' | 'rows' | 'hottest'> {
   const { state } = view;
+  const findLoad = activity.measureShards();
   const shardsPerRow = Math.ceil(state.shards.countShards(keyspaceId) / keyRowsShownMax);
   const starts: Buffer[] = [];
   const rows: Pick<KeyListRow, 'shards' | 'hottestShardId'>[] = [];
@@ -68,7 +69,8 @@ function buildHeatMap(
       starts.push(shard.startKey);
     }
     row.shards++;
-    const value = measureShard(view, shard.shardId, measure);
+    const value =
+      measure === 'bytes' ? (view.status(shard.shardId)?.approximateBytes ?? 0) : findLoad(shard.shardId)[measure];
     if (value > most) {
       most = value;
       row.hottestShardId = shard.shardId;
@@ -86,17 +88,11 @@ function buildHeatMap(
       start: toKeyText(starts[at] ?? noKey),
       values: columns.map(({ values }) => Number((values[at] ?? 0).toPrecision(3))),
     })),
-    hottest: hottest.map(({ shard }) => buildShardRow(view, shard)),
+    hottest: hottest.map(({ shard }) => buildShardRow(view, findLoad, shard)),
   };
 }
 
 const noKey = Buffer.alloc(0);
-
-function measureShard(view: ClusterView, shardId: number, measure: KeyMeasure): number {
-  const status = view.status(shardId);
-  if (status === undefined) return 0;
-  return { reads: status.readsPerS, writes: status.writesPerS, bytes: status.approximateBytes }[measure];
-}
 
 /** Inserts an item into a bounded list that is sorted in descending order. */
 function keepLargest<T extends { readonly value: number }>(list: T[], item: T): void {
@@ -110,14 +106,19 @@ export function toKeyText(key: Buffer, bytesMax = keyBytesShownMax): KeyText {
   return { hex: key.subarray(0, bytesMax).toString('hex'), isCut: key.length > bytesMax };
 }
 
-export function buildShardRow(view: ClusterView, { shardId, startKey, endKey }: ShardRecord): ShardRow {
+export function buildShardRow(
+  view: ClusterView,
+  findLoad: FindLoad,
+  { shardId, startKey, endKey }: ShardRecord,
+): ShardRow {
   const status = view.status(shardId);
+  const { reads, writes } = findLoad(shardId);
   return {
     shardId,
     start: toKeyText(startKey),
     end: toKeyText(endKey),
-    readsPerS: Math.round(status?.readsPerS ?? 0),
-    writesPerS: Math.round(status?.writesPerS ?? 0),
+    readsPerS: Math.round(reads),
+    writesPerS: Math.round(writes),
     bytes: status?.approximateBytes ?? 0,
     keys: status?.approximateKeys ?? 0,
     leaderStoreId: view.findLeader(shardId)?.leaderStoreId ?? 0,

@@ -15,7 +15,7 @@ import type {
 } from '../../src/model/dashboard_responses.js';
 import { Partitioning, ReplicaRole, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
-import { isFinished, lockedShards, type Operator } from '../operators/operator.js';
+import { findEndpoints, isFinished, lockedShards, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
@@ -28,6 +28,7 @@ import { buildHotKeys, buildSlowList } from './activity_pages.js';
 import { buildBackupList } from './backup_page.js';
 import { buildKeyMap, buildShardRow } from './key_map.js';
 import { buildKeyspaceDetail, buildKeyspaceList } from './keyspace_pages.js';
+import { buildPlacementPage } from './placement_page.js';
 import { type PageContext, type PageQuery, parseIdParameter, selectSamples } from './page_query.js';
 
 /** The pages that placement builds without asking a store. */
@@ -47,6 +48,7 @@ const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery
   moves: buildMovesPage,
   events: buildEventList,
   backups: buildBackupList,
+  placement: buildPlacementPage,
 };
 
 /** @throws TypedFailure */
@@ -78,6 +80,9 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     operatorsRunning: planner.table.size,
     usedBytes: reports.reduce((sum, report) => sum + (report?.usedBytes ?? 0), 0),
     capacityBytes: reports.reduce((sum, report) => sum + (report?.capacityBytes ?? 0), 0),
+    errors: [...work.activity.errorTotals]
+      .map(([kind, { count, lastAtMs }]) => ({ kind, count, ageMs: Math.round(view.nowMs - lastAtMs) }))
+      .sort((a, b) => a.ageMs - b.ageMs || b.count - a.count),
     now: selectSamples(history.cluster, {}).at(-1) ?? null,
     samples: selectSamples(history.cluster, query),
   };
@@ -164,17 +169,19 @@ function buildStoreDetail({ member, work }: PageContext, query: PageQuery): Stor
 }
 
 /** Lists the busiest shards of a store. Among equally busy ones, the largest come first. */
-function listHostedShards({ view }: PageContext['work'], storeId: number): HostedShard[] {
+function listHostedShards({ view, activity }: PageContext['work'], storeId: number): HostedShard[] {
   const { shards, keyspaces } = view.state;
+  const findLoad = activity.measureShards();
+  const busy = (shardId: number): number => findLoad(shardId).reads + findLoad(shardId).writes;
   const size = (shardId: number): number => view.status(shardId)?.approximateBytes ?? 0;
   return [...shards.idsOn(storeId)]
-    .sort((a, b) => view.shardOpsPerSecond(b) - view.shardOpsPerSecond(a) || size(b) - size(a) || a - b)
+    .sort((a, b) => busy(b) - busy(a) || size(b) - size(a) || a - b)
     .slice(0, rowsShownMax)
     .map((shardId) => {
       const shard = shards.find(shardId);
       const role = shard.replicas.find((replica) => replica.storeId === storeId)?.role ?? ReplicaRole.UNSPECIFIED;
       return {
-        ...buildShardRow(view, shard),
+        ...buildShardRow(view, findLoad, shard),
         keyspace: keyspaces.get(shard.keyspaceId)?.name ?? '',
         isHash: shard.partitioning === Partitioning.HASH,
         role: view.findLiveLeader(shardId)?.leaderStoreId === storeId ? 'leader' : enumName(ReplicaRole, role),
@@ -200,7 +207,7 @@ function buildShardDetail({ member, work }: PageContext, query: PageQuery): Shar
   const { table } = planner;
   const history = [...table.history(), ...table.running()].filter(({ plan }) => lockedShards(plan).includes(shardId));
   return {
-    shard: buildShardRow(view, shard),
+    shard: buildShardRow(view, work.activity.measureShards(), shard),
     keyspace: member.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     isHash: shard.partitioning === Partitioning.HASH,
     replicas: shard.replicas.map(({ replicaId, storeId, role }) => ({
@@ -225,7 +232,8 @@ function buildOperatorRow(operator: Operator, nowMs: number): OperatorRow {
     shardId: plan.shardId,
     kind: plan.kind,
     state,
-    source: plan.source,
+    source: plan.user ?? plan.source,
+    ...findEndpoints(plan),
     reason,
     step: hasEnded || step === undefined ? '' : describeStep(step),
     stepNumber: Math.min(currentStep + 1, plan.steps.length),

@@ -1,5 +1,5 @@
 import { StoreState } from '../../src/net/gen/skerry/v1/meta.js';
-import { computePlanEffect, type Operator } from '../operators/operator.js';
+import { findEndpoints, type Operator } from '../operators/operator.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -107,11 +107,10 @@ export class EventWatch {
   }
 
   operatorFinished({ plan, state, reason }: Operator): void {
-    const { adds, removes, leaderTo } = computePlanEffect(plan);
+    const { fromStoreIds: removes, toStoreIds: targets } = findEndpoints(plan);
     const { shardId, kind, source, user } = plan;
     // Automatic leader transfers are so frequent that they would displace the other events.
     if (source !== 'admin' && plan.steps.every((step) => step.kind === 'transferLeader')) return;
-    const targets = adds.length + removes.length === 0 && leaderTo !== 0 ? [leaderTo] : adds;
     const from = removes.length === 0 ? '' : ` from store ${removes.join(', ')}`;
     const to = targets.length === 0 ? '' : ` to store ${targets.join(', ')}`;
     const outcome = state === 'success' ? '' : `; it ended as ${state}: ${reason}`;

@@ -49,6 +49,15 @@ const legalTransitions: Readonly<Record<OperatorState, readonly OperatorState[]>
   replaced: [],
 };
 
+/** The stores that an operator takes a replica from, and those that get one or the leadership. */
+export function findEndpoints(plan: OperatorPlan): { fromStoreIds: readonly number[]; toStoreIds: readonly number[] } {
+  const { adds, removes, leaderTo } = computePlanEffect(plan);
+  return {
+    fromStoreIds: removes,
+    toStoreIds: adds.length + removes.length === 0 && leaderTo !== 0 ? [leaderTo] : adds,
+  };
+}
+
 export function mayTransition(from: OperatorState, to: OperatorState): boolean {
   return legalTransitions[from].includes(to);
 }

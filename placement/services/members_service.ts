@@ -19,7 +19,7 @@ import { atLeader, findClusterError, type LeaderContext, local, timeoutError, se
 export function membersService(member: PlacementMember): MembersServer {
   const methods = MembersService;
   return {
-    list: atLeader(member, methods.list, () => ({ members: statuses(member) })),
+    list: atLeader(member, methods.list, () => ({ members: listMemberStatuses(member) })),
     add: atLeader(member, methods.add, async ({ address, wait }, ctx) => {
       checkAddress(address);
       // Wait until the initial members are recorded. Otherwise their ids would be allocated again.
@@ -115,7 +115,7 @@ function allRecorded(member: PlacementMember): boolean {
   return member.groupStatus().confState.voters.every((id) => member.state.members.get(id) !== undefined);
 }
 
-function statuses(member: PlacementMember): MemberStatus[] {
+export function listMemberStatuses(member: PlacementMember): MemberStatus[] {
   const status = member.groupStatus();
   const { voters, learners } = status.confState;
   const { memberChange } = member;

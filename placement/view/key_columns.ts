@@ -1,5 +1,8 @@
 import { keyBandsMax, keyColumnsMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
+import type { ShardLoad } from './recent_activity.js';
+
+export type FindLoad = (shardId: number) => ShardLoad;
 
 /** The metrics that the key map can show: reads per second, writes per second, or bytes. */
 export const measures = ['reads', 'writes', 'bytes'] as const;
@@ -20,7 +23,7 @@ export class KeyColumns {
   /** Oldest first. */
   readonly all: KeyColumn[] = [];
 
-  add(view: ClusterView, atWallMs: number): void {
+  add(view: ClusterView, findLoad: FindLoad, atWallMs: number): void {
     const { state } = view;
     const shardsPerBand = Math.ceil(state.shards.size / keyBandsMax);
     const before = this.all.at(-1)?.keyspaces;
@@ -29,7 +32,10 @@ export class KeyColumns {
       const count = Math.ceil(state.shards.countShards(keyspaceId) / shardsPerBand);
       // Limit the number of keyspaces. In a cluster with very many, most have no load to show.
       if (count === 0 || keyspaces.size === keyBandsMax) continue;
-      keyspaces.set(keyspaceId, computeBands(view, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)));
+      keyspaces.set(
+        keyspaceId,
+        computeBands(view, findLoad, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)),
+      );
     }
     this.all.push({ atWallMs, keyspaces });
     if (this.all.length > keyColumnsMax) this.all.shift();
@@ -38,6 +44,7 @@ export class KeyColumns {
 
 function computeBands(
   view: ClusterView,
+  findLoad: FindLoad,
   keyspaceId: number,
   count: number,
   shardsPerBand: number,
@@ -53,8 +60,9 @@ function computeBands(
     if (at++ % shardsPerBand === 0) starts.push(startKey);
     const status = view.status(shardId);
     if (status === undefined) continue;
-    reads[band] = (reads[band] ?? 0) + status.readsPerS;
-    writes[band] = (writes[band] ?? 0) + status.writesPerS;
+    const load = findLoad(shardId);
+    reads[band] = (reads[band] ?? 0) + load.reads;
+    writes[band] = (writes[band] ?? 0) + load.writes;
     bytes[band] = (bytes[band] ?? 0) + status.approximateBytes;
   }
   // Usually no shard was split, so consecutive columns can share one array of start keys.

@@ -44,7 +44,7 @@ export class LoadHistory {
       if (point !== null) points.push(point);
     }
     this.cluster.add({ ...sumPoints(points), ...countShards(view) }, atWallMs);
-    if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, atWallMs);
+    if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, this.#activity.measureShards(), atWallMs);
     return this.cluster.takeUnsaved().map(([range, samples]) => setRecord(`load/${range}`, samples));
   }
 }

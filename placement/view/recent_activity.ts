@@ -29,6 +29,9 @@ export interface StoreSummary {
   readonly residentBytes: number | null;
 }
 
+/** Requests per second. */
+export type ShardLoad = Pick<RequestCounts, 'reads' | 'writes'>;
+
 /** The load of a keyspace, shard or key during the window, on all stores together. */
 export interface ScopedLoad extends Omit<ScopedCounts, 'counts'> {
   readonly perSecond: RequestCounts;
@@ -41,6 +44,8 @@ export interface ScopedLoad extends Omit<ScopedCounts, 'counts'> {
 export class RecentActivity {
   /** The counts of each keyspace since this view started. */
   readonly keyspaceTotals = new Map<number, RequestCounts>();
+  /** The failed requests since this view started, by the kind of the error. */
+  readonly errorTotals = new Map<string, { readonly count: number; readonly lastAtMs: number }>();
   readonly #view: ClusterView;
   /** By store, oldest first. */
   readonly #intervals = new Map<number, Interval[]>();
@@ -53,6 +58,9 @@ export class RecentActivity {
     const { nowMs, state } = this.#view;
     const recent = (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => nowMs - atMs < activityWindowMs);
     this.#intervals.set(storeId, [...recent, { atMs: nowMs, activity: { ...activity, slowRequests: [] }, load }]);
+    for (const [kind, count] of Object.entries(activity.errorCounts?.byKind ?? {})) {
+      this.errorTotals.set(kind, { count: count + (this.errorTotals.get(kind)?.count ?? 0), lastAtMs: nowMs });
+    }
     for (const { keyspaceId, counts } of activity.keyspaces) {
       if (state.keyspaces.get(keyspaceId) === undefined) continue;
       const total = this.keyspaceTotals.get(keyspaceId) ?? zeroCounts();
@@ -116,6 +124,38 @@ export class RecentActivity {
     }
     const { keyspaces } = this.#view.state;
     return [...combined.values()].filter(({ keyspaceId }) => keyspaces.get(keyspaceId) !== undefined);
+  }
+
+  /**
+   * Returns a function that gives the current load of a shard. The load in its status is a moving average for
+   * scheduling, which outlasts the requests and includes rejected ones. It only serves for the shards that
+   * are not among the hottest of their store, and is limited to the load that those leave unexplained.
+   */
+  measureShards(): (shardId: number) => ShardLoad {
+    const view = this.#view;
+    const hottest = new Map(this.combine('shards').map(({ shardId, perSecond }) => [shardId, perSecond]));
+    const unexplained = new Map([...this.#intervals.keys()].map((storeId) => [storeId, this.#findUnlisted(storeId)]));
+    return (shardId) => {
+      const { reads = 0, writes = 0 } = hottest.get(shardId) ?? {};
+      const { readsPerS = 0, writesPerS = 0 } = view.status(shardId) ?? {};
+      const rest = unexplained.get(view.findLeader(shardId)?.leaderStoreId ?? 0);
+      return {
+        reads: Math.max(reads, Math.min(readsPerS, rest?.reads ?? Infinity)),
+        writes: Math.max(writes, Math.min(writesPerS, rest?.writes ?? Infinity)),
+      };
+    };
+  }
+
+  /** The load of a store that is in none of the shards that it has listed. */
+  #findUnlisted(storeId: number): ShardLoad {
+    const intervals = this.#window(storeId);
+    const rest = zeroCounts();
+    for (const { activity } of intervals) {
+      addCounts(rest, activity.total);
+      for (const { counts } of activity.shards) addCounts(rest, counts, -1);
+    }
+    const seconds = sumSeconds(intervals);
+    return { reads: rest.reads / seconds, writes: rest.writes / seconds };
   }
 
   #window(storeId: number): readonly Interval[] {

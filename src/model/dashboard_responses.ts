@@ -16,6 +16,28 @@ export interface PageResponses {
   readonly moves: Moves;
   readonly events: EventList;
   readonly data: Data;
+  readonly placement: PlacementDetail;
+}
+
+/** Every response also has this field. */
+export interface ClusterNamed {
+  readonly clusterName: string;
+}
+
+export interface PlacementDetail {
+  readonly clusterVersion: number;
+  readonly members: readonly {
+    readonly memberId: number;
+    readonly address: string;
+    readonly role: string;
+    readonly leaving: boolean;
+    readonly reachable: boolean;
+    /** The log entries that the member lacks. */
+    readonly lag: number;
+  }[];
+  readonly settings: readonly (Readonly<Record<'name' | 'value' | 'configured' | 'description', string>> & {
+    readonly changed: boolean;
+  })[];
 }
 
 export interface EventList {
@@ -60,6 +82,8 @@ export interface Overview {
   readonly operatorsRunning: number;
   readonly usedBytes: number;
   readonly capacityBytes: number;
+  /** The failed requests since the placement leader was elected, by kind, the most recent first. */
+  readonly errors: readonly { readonly kind: string; readonly count: number; readonly ageMs: number }[];
   /** The newest sample, which does not depend on the time range. */
   readonly now: Sample | null;
   /** Oldest first. */
@@ -329,7 +353,10 @@ export interface OperatorRow {
   readonly shardId: number;
   readonly kind: string;
   readonly state: string;
+  /** The user who requested it, or else admin, checker or scheduler. */
   readonly source: string;
+  readonly fromStoreIds: readonly number[];
+  readonly toStoreIds: readonly number[];
   readonly reason: string;
   /** The current step, or an empty string if the operator has finished. */
   readonly step: string;

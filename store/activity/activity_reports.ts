@@ -15,7 +15,7 @@ interface ActivitySources extends Pick<StoreParts, 'runtime' | 'raftLog' | 'proc
 interface Reading {
   readonly atMs: number;
   readonly readBuckets: readonly number[];
-  readonly errors: number;
+  readonly errors: ReadonlyMap<string, number>;
   readonly slowCount: number;
   readonly syncs: number;
   readonly syncSeconds: number;
@@ -51,10 +51,14 @@ export class ActivityReports {
     for (const { counts } of shards) addCounts(total, counts);
     addCounts(this.total, total);
     const { thresholdUs } = meter.slowLog;
+    const errors = [...now.errors]
+      .map(([kind, count]) => [kind, count - (before.errors.get(kind) ?? 0)] as const)
+      .filter(([, count]) => count > 0);
     return {
       intervalMs: Math.round(now.atMs - before.atMs),
       total,
-      errors: now.errors - before.errors,
+      errors: errors.reduce((sum, [, count]) => sum + count, 0),
+      ...(errors.length > 0 && { errorCounts: { byKind: Object.fromEntries(errors) } }),
       readBuckets: now.readBuckets.map((count, n) => count - (before.readBuckets[n] ?? 0)),
       keyspaces: sumByKeyspace(shards),
       shards: selectHottest(shards),
@@ -90,7 +94,7 @@ export class ActivityReports {
     return {
       atMs: runtime.nowMs(),
       readBuckets: meter.reads.counts(),
-      errors: [...meter.errors.values()].reduce((sum, count) => sum + count, 0),
+      errors: new Map(meter.errors),
       slowCount: meter.slowLog.count,
       syncs,
       syncSeconds: syncSeconds.sum,

@@ -22,6 +22,8 @@ export interface MeasuredRequest extends RequestPhases {
   readonly hasWaited: boolean;
   /** True if it was passed on to the leader, which measures it. */
   readonly isForwarded: boolean;
+  /** The number of writes that it has submitted. They count once it has completed without an error. */
+  writes: number;
 }
 
 /** The operations that are timed. The others wait for events by design, or transfer bulk data. */
@@ -97,13 +99,10 @@ export class RequestMeter {
     this.keys.read(machine, engineKeys, rows);
   }
 
-  /** Counts a write, or a batch of `writes` writes to the same keys. */
-  countWrite({ machine, op }: MeasuredRequest, engineKeys: readonly Buffer[], writes: number): void {
-    const counts = this.#countsFor(machine);
-    const bytes = contentBytes(op);
-    counts.writes += writes;
-    counts.writtenBytes += bytes;
-    this.keys.write(machine, engineKeys, writes, bytes);
+  /** Samples the keys of a write, or of a batch of `writes` writes to the same keys. */
+  countWrite(request: MeasuredRequest, engineKeys: readonly Buffer[], writes: number): void {
+    request.writes = writes;
+    this.keys.write(request.machine, engineKeys, writes, contentBytes(request.op));
   }
 
   countConflict(machine: MeasuredShard, engineKey: Buffer | undefined): void {
@@ -122,6 +121,11 @@ export class RequestMeter {
     if (error !== null) this.countError(error);
     if (request.isForwarded) return;
     const { kind } = request.op;
+    if (request.writes > 0 && error === null) {
+      const counts = this.#countsFor(request.machine);
+      counts.writes += request.writes;
+      counts.writtenBytes += contentBytes(request.op);
+    }
     if (kind === OpKind.scan || kind === OpKind.copy) {
       const counts = this.#countsFor(request.machine);
       counts.reads++;

@@ -82,6 +82,7 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
   key: Buffer | undefined = undefined;
   hasWaited = false;
   isForwarded = false;
+  writes = 0;
   readonly #context: KvCallContext;
   #lockWaits = 0;
   #error: TypedError | null = null;

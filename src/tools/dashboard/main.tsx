@@ -1,4 +1,4 @@
-import type { PageResponses, Page } from '../../model/dashboard_responses.js';
+import type { ClusterNamed, PageResponses, Page } from '../../model/dashboard_responses.js';
 import { backups } from './backups.js';
 import { data } from './data.js';
 import { events } from './events.js';
@@ -8,6 +8,7 @@ import { keys } from './keys.js';
 import { keyspace, keyspaces } from './keyspaces.js';
 import { moves } from './moves.js';
 import { overview } from './overview.js';
+import { placement } from './placement.js';
 import { shard } from './shard.js';
 import { slow } from './slow.js';
 import { store } from './store.js';
@@ -36,6 +37,7 @@ const views: { readonly [P in Page]: View<P> } = {
   moves,
   events,
   backups,
+  placement,
 };
 const listed: readonly Page[] = [
   'overview',
@@ -48,6 +50,7 @@ const listed: readonly Page[] = [
   'moves',
   'events',
   'backups',
+  'placement',
 ];
 /** The navigation entry that each detail page belongs to. */
 const parents: Partial<Record<Page, Page>> = { store: 'stores', keyspace: 'keyspaces', shard: 'keys' };
@@ -64,7 +67,7 @@ function parseFragment(hash: string): { page: Page; params: URLSearchParams } {
 interface LoadedPage {
   readonly page: Page;
   readonly params: URLSearchParams;
-  readonly response: PageResponses[Page];
+  readonly response: PageResponses[Page] & ClusterNamed;
 }
 
 interface State {
@@ -90,10 +93,15 @@ class Dashboard extends Component<object, State> {
     this.#go();
   }
 
+  override componentDidUpdate(): void {
+    const { hash, shown } = this.state;
+    const names = [views[parseFragment(hash).page].title, shown?.response.clusterName, 'Skerry'];
+    document.title = names.filter((name) => name !== undefined).join(' – ');
+  }
+
   readonly #go = (): void => {
     const { hash } = location;
     const { page } = parseFragment(hash);
-    document.title = `${views[page].title} – Skerry`;
     if (page !== parseFragment(this.state.hash).page) scrollTo(0, 0);
     this.setState({ hash });
     this.#asking.abort();
@@ -111,7 +119,7 @@ class Dashboard extends Component<object, State> {
         headers: token === null ? {} : { authorization: `Bearer ${token}` },
         signal,
       });
-      const response = (await reply.json()) as PageResponses[Page] & { readonly error?: string };
+      const response = (await reply.json()) as LoadedPage['response'] & { readonly error?: string };
       if (signal.aborted) return;
       const { error = '' } = response;
       const wantsToken = reply.status === 401 || reply.status === 403;
@@ -147,6 +155,7 @@ class Dashboard extends Component<object, State> {
             Skip to the content
           </a>
           <strong>Skerry</strong>
+          {shown !== null && <bdi class="cluster">{shown.response.clusterName}</bdi>}
           <nav aria-label="Pages">
             {listed.map((name) => (
               <a key={name} href={linkTo(name)} aria-current={name === current ? 'page' : undefined}>

@@ -1,7 +1,7 @@
 import type { Drain, Overview } from '../../model/dashboard_responses.js';
 import { bytes, count, duration, milliseconds, plural, rate } from './format.js';
 import { LoadCharts } from './load_charts.js';
-import { type Figure, Figures, State, StoreLink } from './parts.js';
+import { type Figure, Figures, State, StoreLink, Table } from './parts.js';
 import { Findings } from './request_parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
@@ -20,6 +20,18 @@ export const overview: View<'overview'> = {
         params={params}
         samples={cluster.samples}
         names={['requests', 'reads', 'writes', 'errors', 'contention', 'slowest', 'shards']}
+      />
+      <h2>Errors since the placement leader was elected</h2>
+      <Table
+        label="Errors"
+        rows={cluster.errors}
+        keyOf={({ kind }) => kind}
+        none="The stores have reported no failed request."
+        columns={[
+          { title: 'Error', cell: ({ kind }) => kind },
+          { title: 'Requests', isNumber: true, cell: (error) => count(error.count) },
+          { title: 'Last seen', isNumber: true, cell: ({ ageMs }) => `${duration(ageMs)} ago` },
+        ]}
       />
     </>
   ),

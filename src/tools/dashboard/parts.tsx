@@ -172,6 +172,8 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
       columns={[
         { title: 'Operator', cell: ({ kind }) => kind },
         { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
+        { title: 'From', cell: ({ fromStoreIds }) => renderStores(fromStoreIds) },
+        { title: 'To', cell: ({ toStoreIds }) => renderStores(toStoreIds) },
         { title: 'State', cell: renderState },
         { title: 'Reason', cell: ({ reason, source }) => `${reason} (${source})` },
         { title: 'Duration', isNumber: true, cell: ({ ageMs, endedAgeMs }) => duration(ageMs - (endedAgeMs ?? 0)) },
@@ -183,6 +185,11 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
       ]}
     />
   );
+}
+
+function renderStores(storeIds: readonly number[]): ComponentChildren {
+  if (storeIds.length === 0) return '–';
+  return storeIds.map((id, at) => [at === 0 ? '' : ', ', <StoreLink key={id} id={id} />]);
 }
 
 function renderState({ state, step, stepNumber, steps }: OperatorRow): VNode {

@@ -43,9 +43,10 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
       { replicas, writes: 6, keyspace: 2 },
     ],
   });
-  const history = new LoadHistory(view, new RecentActivity(view));
+  const activity = new RecentActivity(view);
+  const history = new LoadHistory(view, activity);
   history.sample(1_000);
-  const map = buildKeyMap({ view, history }, { keyspace: 'ks1' });
+  const map = buildKeyMap({ view, history, activity }, { keyspace: 'ks1' });
   t.strictSame(
     map.rows.map(({ hottestShardId, values }) => [hottestShardId, ...values]),
     [
@@ -58,18 +59,19 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
     map.hottest.map(({ shardId }) => shardId),
     [2, 1, 3],
   );
-  t.equal(buildKeyMap({ view, history }, {}).keyspace, 'ks1', 'the largest keyspace comes first');
-  t.throws(() => buildKeyMap({ view, history }, { keyspace: 'other' }), /other/);
-  t.throws(() => buildKeyMap({ view, history }, { by: 'constructor' }), /constructor/);
+  t.equal(buildKeyMap({ view, history, activity }, {}).keyspace, 'ks1', 'the largest keyspace comes first');
+  t.throws(() => buildKeyMap({ view, history, activity }, { keyspace: 'other' }), /other/);
+  t.throws(() => buildKeyMap({ view, history, activity }, { by: 'constructor' }), /constructor/);
 });
 
 t.test('the load history is bounded regardless of how long the leader runs', async (t) => {
   const { view } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, writes: 5 }] });
-  const history = new LoadHistory(view, new RecentActivity(view));
+  const activity = new RecentActivity(view);
+  const history = new LoadHistory(view, activity);
   for (let at = 0; at < 2 * keyColumnsMax + 10; at++) history.sample(at);
   t.equal(history.cluster.samples(15).length, loadSamplesMax);
   t.equal(history.keys.all.length, keyColumnsMax);
-  const { columnsAtS } = buildKeyMap({ view, history }, {});
+  const { columnsAtS } = buildKeyMap({ view, history, activity }, {});
   t.equal(columnsAtS.length, keyColumnsMax);
 });
 
@@ -106,14 +108,15 @@ furtherTest(t, 'the history and the response stay small with 100,000 shards', as
     };
     view.shardReport(1, { shard, leaderReplicaId: 1, term: 1, progress: [], ...load });
   }
-  const history = new LoadHistory(view, new RecentActivity(view));
+  const activity = new RecentActivity(view);
+  const history = new LoadHistory(view, activity);
   for (let at = 0; at < 4; at++) history.sample(at * 5_000);
   const { starts } = must(history.keys.all.at(-1)?.keyspaces.get(1), 'the keyspace');
   t.ok(starts.length <= keyBandsMax, `${starts.length} bands`);
   t.equal(history.keys.all[0]?.keyspaces.get(1)?.starts, starts, 'all columns share them');
-  const map = buildKeyMap({ view, history }, { by: 'bytes' });
+  const map = buildKeyMap({ view, history, activity }, { by: 'bytes' });
   t.ok(map.rows.length <= keyRowsShownMax);
   t.ok(JSON.stringify(map).length < 300_000, `${JSON.stringify(map).length} bytes`);
-  const [hottest] = buildKeyMap({ view, history }, { by: 'writes' }).hottest;
+  const [hottest] = buildKeyMap({ view, history, activity }, { by: 'writes' }).hottest;
   t.equal(hottest?.shardId, 77_778);
 });

@@ -9,6 +9,7 @@ import { parseKey } from '../../../src/model/text_form/keys.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
+import { assertRejects } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';
 
 const patience = { timeout: 60_000 };
@@ -20,7 +21,7 @@ const skip = path === null && 'NOT TESTED: there is no Chromium on the PATH, nor
 const markup = '<img src=x onerror=alert(1)>';
 
 t.test('the dashboard shows the state of a cluster in a browser', { skip }, async (t) => {
-  const cluster = await clusterFor(t, { placementFlags: ['--store-disconnect-ms', '2000'] });
+  const cluster = await clusterFor(t, { placementFlags: ['--store-disconnect-ms', '2s', '--cluster-name', 'Oslo'] });
   await cluster.createKeyspace('default', { splitKeys: [markup, 'm'] });
   const client = await SkerryClient.connect(cluster.connection);
   const browser = await startBrowser(must(path, 'a browser'));
@@ -113,6 +114,25 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
     await page.locator('[aria-current]').getByText('6 hours').waitFor();
   });
 
+  await t.test("shows the cluster's name, its members and settings, errors, and where a leader moves", async (t) => {
+    await assertRejects(t, client.write({ mutations: [{ type: 'fold', by: 'sum', key: 'hot/0', operand: 1n }] }), {
+      message: /counter/,
+    });
+    await page.getByRole('region', { name: 'Errors', exact: true }).getByRole('rowheader').first().waitFor();
+    await page.getByRole('banner').getByText('Oslo').waitFor();
+    t.equal(await page.title(), 'Overview – Oslo – Skerry');
+    await cluster.withAdmin((admin) => admin.setSettings({ 'limits.moves_per_store': 5 }));
+    await open('Placement');
+    await page.getByRole('region', { name: 'Members' }).getByText('leader').waitFor();
+    await page
+      .getByRole('region', { name: 'Settings' })
+      .getByText(/^5 instead of/)
+      .waitFor();
+    await cluster.withAdmin((admin) => admin.transferLeader({ shardId: 1, storeId: 2, wait: true }));
+    await open('Moves');
+    await page.getByRole('row').filter({ hasText: 'transfer-leader' }).getByRole('link', { name: 'store 2' }).waitFor();
+  });
+
   await t.test('no page is wider than a phone', async () => {
     await page.setViewportSize({ width: 360, height: 700 });
     for (const name of [
@@ -126,6 +146,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
       'Moves',
       'Events',
       'Backups',
+      'Placement',
     ]) {
       await open(name);
       await page.getByRole('heading', { name, level: 1 }).waitFor({ state: 'attached' });

@@ -38,6 +38,7 @@ export namespace ActivityOrder {
 export interface RequestCounts {
   /** A request for several keys counts once for a store or shard, and once for each of the keys. */
   reads: number;
+  /** For a store, keyspace or shard, without the writes that ended with an error. */
   writes: number;
   readBytes: number;
   writtenBytes: number;
@@ -86,6 +87,18 @@ export interface StoreActivity {
   changeLogs: ChangeLogUse[];
   /** Absent if the store is of version 4 or older. Placement then never marks it as slow. */
   delays?: StoreDelays | undefined;
+  /** The parts of `errors`. Absent if there were none, or if the store is of release 0.3.0 or older. */
+  errorCounts?: ErrorCounts | undefined;
+}
+
+/** ErrorCounts counts failed requests by the name of their detail in Error, such as diskFull. */
+export interface ErrorCounts {
+  byKind: { [key: string]: number };
+}
+
+export interface ErrorCounts_ByKindEntry {
+  key: string;
+  value: number;
 }
 
 /** StoreDelays has further measurements by which placement finds slow stores. */
@@ -461,6 +474,7 @@ function createBaseStoreActivity(): StoreActivity {
     uptimeMs: 0,
     changeLogs: [],
     delays: undefined,
+    errorCounts: undefined,
   };
 }
 
@@ -517,6 +531,9 @@ export const StoreActivity: MessageFns<StoreActivity> = {
     }
     if (message.delays !== undefined) {
       StoreDelays.encode(message.delays, writer.uint32(130).fork()).join();
+    }
+    if (message.errorCounts !== undefined) {
+      ErrorCounts.encode(message.errorCounts, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -672,6 +689,14 @@ export const StoreActivity: MessageFns<StoreActivity> = {
             message.delays = StoreDelays.decode(reader, reader.uint32());
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.errorCounts = ErrorCounts.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -707,6 +732,143 @@ export const StoreActivity: MessageFns<StoreActivity> = {
     message.changeLogs = object.changeLogs?.map((e) => ChangeLogUse.fromPartial(e)) || [];
     message.delays =
       object.delays !== undefined && object.delays !== null ? StoreDelays.fromPartial(object.delays) : undefined;
+    message.errorCounts =
+      object.errorCounts !== undefined && object.errorCounts !== null
+        ? ErrorCounts.fromPartial(object.errorCounts)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseErrorCounts(): ErrorCounts {
+  return { byKind: {} };
+}
+
+export const ErrorCounts: MessageFns<ErrorCounts> = {
+  encode(message: ErrorCounts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.byKind).forEach(([key, value]: [string, number]) => {
+      ErrorCounts_ByKindEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ErrorCounts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseErrorCounts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = ErrorCounts_ByKindEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.byKind[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ErrorCounts>): ErrorCounts {
+    return ErrorCounts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ErrorCounts>): ErrorCounts {
+    const message = createBaseErrorCounts();
+    message.byKind = (globalThis.Object.entries(object.byKind ?? {}) as [string, number][]).reduce(
+      (acc: { [key: string]: number }, [key, value]: [string, number]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.Number(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseErrorCounts_ByKindEntry(): ErrorCounts_ByKindEntry {
+  return { key: '', value: 0 };
+}
+
+export const ErrorCounts_ByKindEntry: MessageFns<ErrorCounts_ByKindEntry> = {
+  encode(message: ErrorCounts_ByKindEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== '') {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== 0) {
+      writer.uint32(16).uint32(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ErrorCounts_ByKindEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseErrorCounts_ByKindEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.value = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ErrorCounts_ByKindEntry>): ErrorCounts_ByKindEntry {
+    return ErrorCounts_ByKindEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ErrorCounts_ByKindEntry>): ErrorCounts_ByKindEntry {
+    const message = createBaseErrorCounts_ByKindEntry();
+    message.key = object.key ?? '';
+    message.value = object.value ?? 0;
     return message;
   },
 };

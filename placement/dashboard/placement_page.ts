@@ -1,0 +1,25 @@
+import type { PlacementDetail } from '../../src/model/dashboard_responses.js';
+import { MemberRole } from '../../src/net/gen/skerry/v1/members.js';
+import { listMemberStatuses } from '../services/members_service.js';
+import type { PageContext } from './page_query.js';
+
+export function buildPlacementPage({ member, work }: PageContext): PlacementDetail {
+  return {
+    clusterVersion: member.state.clusterVersion.active,
+    members: listMemberStatuses(member).map(({ memberId, address, role, leader, leaving, reachable, lag }) => ({
+      memberId,
+      address,
+      role: leader
+        ? 'leader'
+        : role === MemberRole.VOTER
+          ? 'voter'
+          : role === MemberRole.LEARNER
+            ? 'learner'
+            : 'joining',
+      leaving,
+      reachable,
+      lag,
+    })),
+    settings: work.settings.list(),
+  };
+}
