@@ -55,7 +55,7 @@ each setting from the first of these sources that has it:
    \`raft.tick_ms\` is the key \`tick_ms\` in the section \`raft\`.
 4. The default. An empty cell in the tables means that the setting is unset or empty by default.
 
-In flags and environment variables, write lists as \`a,b\` and maps as \`k=v,k2=v2\`. Numbers have no unit suffix. A
+In flags and environment variables, write lists as \`a,b\` and maps as \`k=v,k2=v2\`. A setting in milliseconds also accepts \`5s\`, \`10m\`, \`2h\` or \`1d\`, and one in bytes \`16MiB\` or \`1GB\`. A
 server refuses to start if a setting is unknown or invalid. With \`--check\`, it validates its configuration and exits.
 
 Changes take effect after a [restart](upgrading.md#changing-settings). For sample files, see

@@ -1,6 +1,12 @@
 import { z } from 'zod';
 import { must } from '../../src/base/assert.js';
-import { configKeys, describeSchemaIssue, parseConfigString, snakeCase } from '../../src/base/config/config_schema.js';
+import {
+  applyUnit,
+  configKeys,
+  describeSchemaIssue,
+  parseConfigString,
+  snakeCase,
+} from '../../src/base/config/config_schema.js';
 import { parseDuration } from '../../src/base/duration_text.js';
 import type { ClusterSetting } from '../../src/net/gen/skerry/v1/admin.js';
 import { snapshotBytesPerSecondMin } from '../limits.js';
@@ -103,7 +109,11 @@ export class ClusterSettings {
         );
       }
       if (text === '') overrides.delete(name);
-      else overrides.set(name, isPause(name) ? this.#parsePause(name, text) : parseConfigString('number', text));
+      else
+        overrides.set(
+          name,
+          isPause(name) ? this.#parsePause(name, text) : applyUnit(name, parseConfigString('number', text)),
+        );
     }
     const record = Object.fromEntries(overrides);
     const problems = this.#findProblems(this.#merge(record));

@@ -1,7 +1,7 @@
 import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import { alreadyExists, failedPrecondition, keyNotInShard, operatorNotFound } from '../../src/model/wire_errors.js';
+import { alreadyExists, failedPrecondition, operatorNotFound } from '../../src/model/wire_errors.js';
 import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
 import type { Operator as WireOperator, PlanReplicaChangeRequest } from '../../src/net/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
@@ -381,9 +381,9 @@ export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFo
 
 const slotTokens = 4;
 
-export function splitShard(splitKey: Buffer): ChangeFor {
+export function splitShard(ctx: LeaderContext, splitKey: Buffer): ChangeFor {
   return (shard) => {
-    if (splitKey.length > 0) checkSplitKey(shard, splitKey);
+    if (splitKey.length > 0) checkSplitKey(ctx, shard, splitKey);
     const step: Step = {
       kind: 'splitShard',
       splitKey: Buffer.from(splitKey),
@@ -395,12 +395,18 @@ export function splitShard(splitKey: Buffer): ChangeFor {
   };
 }
 
-function checkSplitKey(shard: ShardRecord, splitKey: Buffer): void {
+function checkSplitKey({ member }: LeaderContext, shard: ShardRecord, splitKey: Buffer): void {
   // Stores do not accept a longer key as a range bound.
   if (splitKey.length > keyBytesMax)
     rejectArgument('split_key', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
-  const inside = inRange(splitKey, shard.startKey, shard.endKey) && !splitKey.equals(shard.startKey);
-  if (!inside) throw new TypedFailure(keyNotInShard(shard, splitKey));
+  const holder = member.state.shards.at(shard.keyspaceId, splitKey);
+  if (splitKey.equals(shard.startKey) || splitKey.equals(shard.endKey) || holder?.startKey.equals(splitKey) === true) {
+    throw new TypedFailure(alreadyExists('a shard that begins at this key'));
+  }
+  if (!inRange(splitKey, shard.startKey, shard.endKey)) {
+    const remedy = holder === undefined ? '' : `: split shard ${holder.shardId} instead`;
+    rejectArgument('split_key', 'KEY_NOT_IN_SHARD', `the key is outside the range of shard ${shard.shardId}${remedy}`);
+  }
   const onSlot = splitKey.length === 2 && splitKey.readUInt16BE(0) % slotTokens === 0;
   if (shard.partitioning === Partitioning.HASH && !onSlot) {
     const message =

@@ -139,7 +139,7 @@ function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall>
       runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
     ),
     splitShard: atLeader(member, methods.splitShard, ({ shardId, splitKey, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, splitShard(Buffer.from(splitKey))),
+      runOperator(ctx, shardId, wait, splitShard(ctx, Buffer.from(splitKey))),
     ),
     addReplica: atLeader(member, methods.addReplica, async ({ shardId, storeId, learner, wait }, ctx) => {
       await waitForHeartbeat(ctx, storeId);

@@ -21,8 +21,13 @@ export class ShardTable extends RecordTable<ShardRecord> {
   /** @throws TypedFailure ShardNotFound */
   find(shardId: number): ShardRecord {
     const shard = this.byId.get(shardId);
-    if (shard === undefined) throw new TypedFailure(shardNotFound(shardId));
-    return shard;
+    if (shard !== undefined) return shard;
+    const target = this.findMergeTarget(shardId);
+    const message =
+      target === undefined
+        ? `there is no shard ${shardId}: see \`skerry shard list\``
+        : `shard ${shardId} was merged into shard ${target.shardId}`;
+    throw new TypedFailure({ ...shardNotFound(shardId), message });
   }
 
   /** The shard into which another one was merged, as long as that is remembered. */

@@ -6,3 +6,10 @@ export function parseDuration(text: string): number | null {
   const unitMs = unitsMs[unit];
   return unitMs === undefined ? null : Number(count) * unitMs;
 }
+
+/** Like parseDuration(), but also accepts 5s, 250ms and a plain number of milliseconds. */
+export function parseMilliseconds(text: string): number | null {
+  const [, count, unit] = /^(\d+)(ms|s)?$/.exec(text) ?? [];
+  const value = count === undefined ? parseDuration(text) : Number(count) * (unit === 's' ? 1_000 : 1);
+  return Number.isSafeInteger(value) ? value : null;
+}

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ConfigError } from '../../src/base/config/config_schema.js';
+import { ConfigError, resolveConfig } from '../../src/base/config/config_schema.js';
 import { loadConfig } from '../../src/base/config/load_config.js';
 import { Schedules, windowProblem } from '../../placement/clock/schedules.js';
 import { placementConfigProblems, placementConfigSchema } from '../../placement/placement_config.js';
@@ -94,4 +94,14 @@ t.test('the transport id depends on the members but not on their order', async (
   t.equal(transportClusterId([one, two]), transportClusterId([two, one]));
   t.not(transportClusterId([one, two]), transportClusterId([one, { ...two, address: 'b:2' }]));
   t.ok(Number.isSafeInteger(transportClusterId([one])));
+});
+
+t.test('times and sizes may have units', async (t) => {
+  const values = new Map<string, unknown>([
+    ['data_dir', '10m'],
+    ['store_down_ms', '10m'],
+    ['shards.split_bytes', '1GiB'],
+  ]);
+  const { dataDir, storeDownMs, shards } = resolveConfig(placementConfigSchema, [{ values, describe: () => 'a file' }]);
+  t.strictSame([dataDir, storeDownMs, shards.splitBytes], ['10m', 600_000, 2 ** 30]);
 });

@@ -33,10 +33,13 @@ t.test('settings are validated together, and concurrent changes are all applied'
   await rejects({ 'pause.balance': 'true' }, /no setting pause\.balance/);
   await rejects({ 'pause.splits': 30 }, /duration such as 30m/);
   await rejects({ store_down_ms: 5 }, /below store_disconnect_ms/);
-  await rejects({ 'shards.split_bytes': '1GB' }, /shards\.split_bytes/);
+  await rejects({ 'shards.split_bytes': '1h' }, /shards\.split_bytes: must be a number of bytes, or a size/);
+  await rejects({ 'limits.moves_in_cluster': '1k' }, /must be a number without a unit/);
   await rejects({ 'shards.split_bytes': 1_000 }, /shards\.merge_bytes: must be at most/);
   await rejects({ snapshot_bytes_per_second: 10 }, /at least 65536/);
   t.equal(await valueOf('limits.moves_per_store'), '12');
+  await admin.setSettings({ store_down_ms: '10m', 'shards.split_bytes': '512MiB' });
+  t.strictSame(await Promise.all(['store_down_ms', 'shards.split_bytes'].map(valueOf)), ['600000', '536870912']);
   const names = ['limits.moves_per_store', 'limits.moves_in_cluster', 'limits.repairs_per_store'];
   await Promise.all(names.map((name) => admin.setSettings({ [name]: 3 })));
   t.strictSame(await Promise.all(names.map(valueOf)), ['3', '3', '3']);

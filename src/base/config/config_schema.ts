@@ -1,5 +1,7 @@
 import { closest, distance } from 'fastest-levenshtein';
 import { z } from 'zod';
+import { parseMilliseconds } from '../duration_text.js';
+import { parseSize } from '../size_text.js';
 
 /**
  * Server configuration. A schema is a zod object with camelCase names and at most one level of sections:
@@ -114,6 +116,17 @@ export function parseConfigString(kind: ConfigKind, text: string): unknown {
   }
 }
 
+const units = [
+  { names: /_ms(_|$)/, parse: parseMilliseconds, expected: 'a number of milliseconds, or a time such as 5s or 10m' },
+  { names: /(^|[._])bytes(_|$)/, parse: parseSize, expected: 'a number of bytes, or a size such as 16MiB or 1GB' },
+];
+
+/** Converts a time such as 10m or a size such as 16MiB, if the setting's name says that it is one. */
+export function applyUnit(name: string, value: unknown): unknown {
+  if (typeof value !== 'string' || !/[a-z]$/i.test(value)) return value;
+  return units.find(({ names }) => names.test(name))?.parse(value) ?? value;
+}
+
 /** Splits a comma-separated list, and drops the spaces around items and the empty items. */
 export function splitList(text: string): string[] {
   return text
@@ -208,7 +221,7 @@ export function resolveConfig<S extends ConfigObject>(schema: S, sources: readon
     origin.set(key.name, source.describe(key.name));
     let section = input;
     for (const part of key.path.slice(0, -1)) section = (section[part] ??= {}) as Record<string, unknown>;
-    section[key.path.at(-1) ?? ''] = source.values.get(key.name);
+    section[key.path.at(-1) ?? ''] = applyUnit(key.name, source.values.get(key.name));
   }
   const parsed = schema.safeParse(input, { reportInput: true });
   if (parsed.success) return parsed.data;
@@ -248,6 +261,8 @@ export function describeSchemaIssue(issue: z.core.$ZodIssue): string {
     if (isQuoted) return `must be ${isNumber ? 'a number' : kind}, but is quoted text: remove the quotes`;
     if (isNumber && /^\d+([\s,._']\d+)+$/.test(input))
       return 'must be a number without separators, such as 1000 or 0.5';
+    const unit = units.find(({ names }) => names.test(snakeCase(issue.path.join('.'))));
+    if (isNumber && unit !== undefined) return `must be ${unit.expected}`;
   }
   if (expected === 'string' && (typeof input === 'number' || typeof input === 'boolean')) {
     return `must be text, but YAML reads it as a ${typeof input}: put it in quotes`;

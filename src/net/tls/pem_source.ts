@@ -30,9 +30,9 @@ function readOne(name: string, source: unknown): string {
   }
   const text =
     typeof source === 'string' ? source : Buffer.from(source.buffer, source.byteOffset, source.byteLength).toString();
-  if (text.includes('-----BEGIN ')) return text;
+  if (text.includes('-----BEGIN ')) return removeByteOrderMarks(text);
   try {
-    return readFileSync(text, 'utf8');
+    return removeByteOrderMarks(readFileSync(text, 'utf8'));
   } catch (error) {
     // The message of the system error quotes the path, which may be a key in another encoding.
     const code = (error as NodeJS.ErrnoException).code ?? 'unknown error';
@@ -42,4 +42,9 @@ function readOne(name: string, source: unknown): string {
         'Convert base64 or DER to PEM first. The value is not shown because it may be a secret',
     );
   }
+}
+
+/** OpenSSL silently skips a certificate that follows a mark in the middle of concatenated files. */
+function removeByteOrderMarks(text: string): string {
+  return text.replaceAll('\ufeff', '');
 }

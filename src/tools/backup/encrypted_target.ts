@@ -1,5 +1,6 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
+import { detectEncoding } from '../../base/config/text_encoding.js';
 import { errorMessage } from '../../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
@@ -33,11 +34,13 @@ export async function readKeyFile(path: string): Promise<Buffer> {
   const content = await readFile(path).catch((error: unknown) => {
     throw new BackupError('KEY', `the key file cannot be read: ${errorMessage(error)}`, error);
   });
-  const text = content.toString('latin1').trim();
+  // Editors and PowerShell add a byte order mark, which the decoder removes.
+  const encoding = detectEncoding(content);
+  const text = new TextDecoder(encoding === 'utf-32' ? 'utf-8' : encoding).decode(content).trim();
   if (/^[0-9a-f]{64}$/i.test(text)) return Buffer.from(text, 'hex');
   if (/^[\w+/-]{43}=?$/.test(text)) return Buffer.from(text, 'base64');
   // A line of text with 32 characters is a password or a shorter key, and is too weak.
-  if (content.length === keyBytes && !/^[\x20-\x7e]*$/.test(text)) return content;
+  if (content.length === keyBytes && !/^[\x20-\x7e]*$/.test(content.toString('latin1').trim())) return content;
   throw new BackupError('KEY', `${path} does not contain a 256-bit key: create one with \`openssl rand -hex 32\``);
 }
 

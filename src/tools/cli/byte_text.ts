@@ -1,7 +1,10 @@
 import { isUtf8 } from 'node:buffer';
 import type { KeyEntry } from '../../client/index.js';
+import { formatKey } from '../../model/text_form/keys.js';
+import { codecTags } from '../../model/text_form/values.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';
+import { formatStoredValue } from './value_codecs.js';
 
 /** The text forms of keys and values, on the command line and in the JSON that the CLI reads and writes. */
 
@@ -42,11 +45,25 @@ export function bytesToJson<Name extends string>(
   return encoding === 'utf8' ? texts : { ...texts, encoding };
 }
 
+/** Like bytesToJson(), and adds the text form of a key that is not text, unless `base64` was requested. */
+export function keyToJson(key: Uint8Array, base64 = false): object {
+  return { ...bytesToJson({ key }, base64), ...(!base64 && !isUtf8(key) && { keyText: formatKey(key) }) };
+}
+
+/** The text forms for a reader of a base64 record. That of arbitrary bytes would be no more readable. */
+function describeEntry(entry: KeyEntry): object {
+  const { key, value, tag } = entry;
+  const isReadable = isUtf8(value) || tag === codecTags.counter || tag === codecTags.v8;
+  return { keyText: formatKey(key), ...(isReadable && { valueText: formatStoredValue(entry) }) };
+}
+
 /** Converts an entry for JSON, with its revision and everything that `kv import` needs to recreate it. */
 export function entryToJson(entry: KeyEntry, base64 = false): object {
   const { key, value, tag, expiresAtMs, revision } = entry;
+  const bytes = bytesToJson({ key, value }, base64);
   return {
-    ...bytesToJson({ key, value }, base64),
+    ...bytes,
+    ...(!base64 && bytes.encoding !== undefined && describeEntry(entry)),
     ...(tag === 0 ? {} : { tag }),
     ...(expiresAtMs === 0 ? {} : { expiresAt: expiresAtMs }),
     revision: revisionText(revision),

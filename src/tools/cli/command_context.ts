@@ -1,5 +1,5 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { parseDuration } from '../../base/duration_text.js';
+import { parseDuration, parseMilliseconds } from '../../base/duration_text.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 import { nodeRuntime } from '../../base/node_runtime.js';
 import { KeyspaceClient } from '../../client/core/keyspace_client.js';
@@ -51,9 +51,8 @@ export function wholeNumber(min: number, max = Infinity): (text: string) => numb
 /** Like wholeNumber(), for a number of milliseconds that may also have a unit, as in 250ms, 5s or 2h. */
 export function milliseconds(min: number): (text: string) => number {
   return (text) => {
-    const [, count, unit] = /^(\d+)(ms|s)?$/.exec(text) ?? [];
-    const value = count === undefined ? parseDuration(text) : Number(count) * (unit === 's' ? 1000 : 1);
-    if (value === null || !Number.isSafeInteger(value) || value < min) {
+    const value = parseMilliseconds(text);
+    if (value === null || value < min) {
       throw new InvalidArgumentError(`It must be a whole number of at least ${min} (ms), or a time such as 5s or 2h.`);
     }
     return value;

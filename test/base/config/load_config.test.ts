@@ -185,7 +185,7 @@ t.test('the error for a mistake in a file names its cause', async (t) => {
   const cases: [string | Buffer, RegExp][] = [
     ['raft: { tick_ms: "100" }', /^raft.tick_ms: must be a number, but is quoted text: remove the quotes/],
     ['raft:\n  tick_ms: 1,000', /^raft.tick_ms: must be a number without separators/],
-    ['raft:\n  tick_ms: 100ms', /^raft.tick_ms: must be a number without a unit/],
+    ['raft:\n  tick_ms: 100MB', /^raft.tick_ms: must be a number of milliseconds, or a time such as/],
     ['raft:\n  tick_ms:', /^raft.tick_ms: has no value/],
     ['verbose: "true"', /^verbose: must be true or false, but is quoted text/],
     ['labels: { rack: 7 }', /^labels.rack: must be text, but YAML reads it as a number: put it in quotes/],

@@ -84,6 +84,15 @@ t.test('a split creates two shards with distinct ids', async (t) => {
   t.equal((await splitAt(128, 0)).operator?.state, OperatorState.SUCCESS);
   await cluster.until('both halves are known', async () => (await cluster.shards('halves')).length === 2);
   const shards = (await cluster.shards('halves')).map((s) => must(s.route?.shard, 'a shard'));
+  t.equal((await splitAt(128, 0)).error?.detail?.$case, 'alreadyExists', 'a repeated split');
+  const other = must(
+    shards.find((shard) => shard.shardId !== shardId),
+    'the other half',
+  );
+  const outside = await splitAt(other.startKey.length === 0 ? 64 : 192, 0);
+  t.equal(reasonOf(outside.error), 'invalidArgument KEY_NOT_IN_SHARD');
+  t.match(outside.error?.message, `split shard ${other.shardId} instead`);
+  t.match((await cluster.call(AdminService.getShard, { shardId: 999 })).error?.message, /^there is no shard 999/);
   const ids = shards.flatMap((shard) => shard.replicas.map((r) => r.replicaId));
   t.equal(new Set(ids).size, 6, 'no replica id is used twice');
   t.strictSame(

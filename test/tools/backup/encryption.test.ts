@@ -14,6 +14,8 @@ const keys = testDirectory(t, {
   hex: `${key.toString('hex')}\n`,
   base64: `${key.toString('base64')}\n`,
   raw: key,
+  marked: `\ufeff${key.toString('hex')}\r\n`,
+  utf16: Buffer.from(`\ufeff${key.toString('base64')}\r\n`, 'utf16le'),
   other: randomBytes(32).toString('hex'),
   short: randomBytes(16).toString('hex'),
   empty: '',
@@ -22,7 +24,8 @@ const withKey = (name: string): { encryptionKeyFile: string } => ({ encryptionKe
 const secret = Buffer.from('{"card":"4111 1111 1111 1111"}');
 
 t.test('a key file holds 256 bits as hex, base64 or bytes', async (t) => {
-  for (const name of ['hex', 'base64', 'raw']) t.strictSame(await readKeyFile(join(keys, name)), key, name);
+  for (const name of ['hex', 'base64', 'raw', 'marked', 'utf16'])
+    t.strictSame(await readKeyFile(join(keys, name)), key, name);
   for (const name of ['short', 'empty']) {
     await assertRejects(t, readKeyFile(join(keys, name)), { code: 'KEY', message: /openssl rand -hex 32/ });
   }

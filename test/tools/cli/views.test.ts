@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { parseKey } from '../../../src/model/text_form/keys.js';
 import { textToBytes, bytesToJson, entryToJson } from '../../../src/tools/cli/byte_text.js';
 import { parseQuota } from '../../../src/tools/cli/commands/limits_command.js';
 import { clusterView, describeHealth } from '../../../src/tools/cli/commands/cluster_command.js';
@@ -129,6 +130,10 @@ t.test('an exported record is text if both key and value are, and base64 otherwi
     value: 'dg==',
     encoding: 'base64',
   });
+  const tuple = { ...plain, key: Buffer.from(parseKey('["user", 7]')), value: Buffer.from('{"a":1}'), tag: 1 };
+  assertMatch(t, entryToJson(tuple), { encoding: 'base64', keyText: '["user", 7]', valueText: /\{"a":1\}/ });
+  t.notOk('keyText' in entryToJson(tuple, true));
+  t.notOk('valueText' in entryToJson({ ...tuple, value: Buffer.from([255]), tag: 0 }));
 });
 
 t.test('every kind of failure has its exit code', async (t) => {

@@ -1,12 +1,14 @@
 import type { Command } from 'commander';
+import type { AdminClient } from '../../../client/index.js';
 import { formatKey } from '../../../model/text_form/keys.js';
 import { wholeNumber } from '../command_context.js';
+import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 
 /** Flags and formatting shared by `skerry top` and `skerry slow`. */
 
 export interface FilterFlags {
   readonly keyspace?: string;
-  readonly store?: number;
+  readonly store?: StoreName;
   readonly shard?: number;
   readonly limit: number;
 }
@@ -14,12 +16,12 @@ export interface FilterFlags {
 export function addFilterOptions<C extends Command>(command: C): C {
   return command
     .option('--keyspace <name>', 'only requests to this keyspace')
-    .option('--store <id>', 'only requests that this store served', wholeNumber(1))
+    .option('--store <store>', `only requests that this store served: ${storeNameHelp}`, parseStoreName)
     .option('--shard <id>', 'only requests to this shard', wholeNumber(1));
 }
 
-export function toFilter({ keyspace = '', store = 0, shard = 0, limit }: FilterFlags) {
-  return { keyspace, storeId: store, shardId: shard, limit };
+export async function toFilter(admin: AdminClient, { keyspace = '', store, shard = 0, limit }: FilterFlags) {
+  return { keyspace, storeId: await resolveStoreId(admin, store), shardId: shard, limit };
 }
 
 export interface KeyView {

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import type { GetClusterStatusResponse } from '../../../net/gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { exitCodes } from '../command_errors.js';
-import { keyspaceView } from './keyspace_command.js';
+import { describePartitioning, keyspaceView } from './keyspace_command.js';
 import { type Column, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_command.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
@@ -87,7 +87,7 @@ export function clusterText(view: ClusterReport): string {
     (m) => `${m.memberId} (${m.address}${m.memberId === view.placementLeader ? ', leads' : ''})`,
   );
   const keyspaces = view.keyspaces.map(
-    (k) => `${k.name} (${k.partitioning}, ${plural(k.replicas, 'replica')}, ${k.state})`,
+    (k) => `${k.name} (${describePartitioning(k.partitioning)}, ${plural(k.replicas, 'replica')}, ${k.state})`,
   );
   const lines = [
     `cluster    ${view.clusterId}`,

@@ -3,11 +3,12 @@ import { eventKinds } from '../../../model/event_kinds.js';
 import type { ClusterEvent } from '../../../net/gen/skerry/v1/admin.js';
 import { adminCommand, duration, wholeNumber } from '../command_context.js';
 import { type Column, message, printRows, wantsJson } from '../output.js';
+import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 
 interface EventFlags {
   readonly since?: number;
   readonly kind?: string;
-  readonly store?: number;
+  readonly store?: StoreName;
   readonly shard?: number;
   readonly limit: number;
 }
@@ -28,12 +29,13 @@ export function eventsCommand(): Command {
     .description('list what happened in the cluster, oldest first')
     .option('--since <time>', 'only the events of the last 30m, 12h or 7d, for example', duration)
     .addOption(new Option('--kind <kind>', 'only events of this kind').choices(eventKinds))
-    .option('--store <id>', 'only events about this store', wholeNumber(1))
+    .option('--store <store>', `only events about this store: ${storeNameHelp}`, parseStoreName)
     .option('--shard <id>', 'only events about this shard', wholeNumber(1))
     .option('--limit <count>', 'number of events, counted from the newest', wholeNumber(1, 2 ** 32 - 1), 100)
-    .run(async (admin, { since, kind = '', store = 0, shard = 0, limit }: EventFlags) => {
+    .run(async (admin, { since, kind = '', store, shard = 0, limit }: EventFlags) => {
       const sinceMs = since === undefined ? 0 : Math.max(0, Date.now() - since);
-      const { events, more } = await admin.listEvents({ sinceMs, kind, storeId: store, shardId: shard, limit });
+      const storeId = await resolveStoreId(admin, store);
+      const { events, more } = await admin.listEvents({ sinceMs, kind, storeId, shardId: shard, limit });
       if (events.length > 0 || wantsJson()) await printRows(events.map(eventView), columns);
       else message('no event matches');
       if (more) message(`these are the last ${limit} events; --limit shows more`);

@@ -18,10 +18,15 @@ export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   };
 }
 
+/** JSON keeps the released word `range`. */
+export function describePartitioning(partitioning: string): string {
+  return partitioning === 'range' ? 'ordered' : partitioning;
+}
+
 const columns: readonly Column<ReturnType<typeof keyspaceView>>[] = [
   { title: 'ID', value: (k) => k.keyspaceId },
   { title: 'NAME', value: (k) => k.name },
-  { title: 'PARTITIONING', value: (k) => k.partitioning },
+  { title: 'PARTITIONING', value: (k) => describePartitioning(k.partitioning) },
   { title: 'REPLICAS', value: (k) => k.replicas },
   { title: 'STATE', value: (k) => k.state },
   { title: 'INITIAL SHARDS', value: (k) => k.initialShards },

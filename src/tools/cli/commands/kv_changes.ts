@@ -3,7 +3,7 @@ import { decodeKey, partitioningHash, partitioningRange } from '../../../model/e
 import type { LoggedChange, SkerryClient } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { decodeRow, revisionText } from '../../../net/wire/row_codec.js';
-import { bytesToJson, entryToJson } from '../byte_text.js';
+import { bytesToJson, entryToJson, keyToJson } from '../byte_text.js';
 import { keysCommand, wholeNumber } from '../command_context.js';
 import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
 import { write } from '../output.js';
@@ -51,7 +51,7 @@ function changeToJson(change: LoggedChange, partitioning: number, base64?: boole
   const key = decodeKey(partitioning, change.key);
   const revision = revisionText(change.revision);
   if (type === 'set') return { type, ...entryToJson({ key, ...decodeRow(change.row) }, base64), revision };
-  if (type === 'delete') return { type, ...bytesToJson({ key }, base64), revision };
+  if (type === 'delete') return { type, ...keyToJson(key, base64), revision };
   const end = decodeKey(partitioning, change.endKey);
   const bounds: Record<string, Buffer> = end.length === 0 ? { start: key } : { start: key, end };
   return { type, ...bytesToJson(bounds, base64), revision };

@@ -7,7 +7,7 @@ import { hasReason } from '../../../client/core/history/history_calls.js';
 import { codecs, type KeyChange, type UserKeyRange, type SkerryClient, SkerryError } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
-import { bytesToJson, entryToJson } from '../byte_text.js';
+import { entryToJson, keyToJson } from '../byte_text.js';
 import { type ClientCommand, keysCommand, noun, milliseconds, wholeNumber, withClient } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { changesCommand } from './kv_changes.js';
@@ -123,7 +123,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
     if (hidesKeys && !KeyCodec.whole.has(key)) continue;
     // One object per line, because the result may not fit into memory.
     if (asJson) {
-      const row = flags.keysOnly === true ? bytesToJson({ key }, flags.base64) : entryToJson(entry, flags.base64);
+      const row = flags.keysOnly === true ? keyToJson(key, flags.base64) : entryToJson(entry, flags.base64);
       await write(`${JSON.stringify(row)}\n`);
     } else await write(`${showKey(key, flags)}${flags.keysOnly === true ? '' : `\t${showValue(entry, flags)}`}\n`);
     if (++count === limit) break;
@@ -161,7 +161,7 @@ async function watch(client: SkerryClient, key: string | undefined, flags: Watch
     [change.type, showKey(change.key, flags), ...(change.type === 'set' ? [showValue(change, flags)] : [])].join('\t');
   const asJson = (change: KeyChange): string => {
     const { type, key } = change;
-    const entry = type === 'set' ? entryToJson(change, flags.base64) : bytesToJson({ key }, flags.base64);
+    const entry = type === 'set' ? entryToJson(change, flags.base64) : keyToJson(key, flags.base64);
     return JSON.stringify({ type, ...entry });
   };
   const formatLine = wantsJson() ? asJson : asText;
@@ -292,7 +292,7 @@ export function kvCommand(): Command {
     .run(async (client, key: string, flags: KvReadFlags) => {
       const bytes = await resolveKey(client, key, flags);
       const exists = await client.exists(bytes, toReadOptions(flags));
-      await print({ ...bytesToJson({ key: bytes }, flags.base64), exists }, `${exists}\n`);
+      await print({ ...keyToJson(bytes, flags.base64), exists }, `${exists}\n`);
       if (!exists) process.exitCode = exitCodes.notFound;
     });
   const count_ = withRangeOptions(verb('count', 'count keys, without transferring them')).run(count);

@@ -1,19 +1,17 @@
 import { type Command, InvalidArgumentError } from 'commander';
+import { parseSize } from '../../../base/size_text.js';
 import type { KeyspaceLimitsStatus } from '../../../net/gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { formatSize, type Column, printOne } from '../output.js';
 
-const unitPrefixes = 'kmgtp';
 const rateMax = 2 ** 32 - 1;
 
 /** Parses a size such as `500MiB`, `10GB` or `4096`. `none` gives 0, which removes a limit. */
 export function parseQuota(text: string): number {
   if (text === 'none') return 0;
-  const [, count, prefix, binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgtp])(i)?b?|b)?$/.exec(text.toLowerCase()) ?? [];
-  const exponent = prefix === undefined ? 0 : unitPrefixes.indexOf(prefix) + 1;
-  const bytes = Math.round(Number(count) * (binary === undefined ? 1_000 : 1_024) ** exponent);
-  if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
+  const bytes = parseSize(text);
+  if (bytes !== null && bytes > 0) return bytes;
   throw new InvalidArgumentError('It must be a size above 0, such as 500MiB or 10GB, or `none` to remove the quota.');
 }
 

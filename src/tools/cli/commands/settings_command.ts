@@ -31,7 +31,7 @@ export function settingsCommand(): Command {
     .run(async (admin) => printRows(await admin.getSettings(), columns));
   const set = adminCommand('set')
     .description('change settings, all or none')
-    .argument('<name=value...>', 'for example pause.balancing=30m', addAssignment)
+    .argument('<name=value...>', 'for example pause.balancing=30m or shards.split_bytes=16MiB', addAssignment)
     .run(async (admin, values: Record<string, string>) =>
       printChanged(await admin.setSettings(values), Object.keys(values)),
     );

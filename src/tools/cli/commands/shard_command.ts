@@ -7,6 +7,7 @@ import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { operatorColumns, operatorView } from './operator_command.js';
 import { message, print, printOne, printRows } from '../output.js';
+import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { shardVerifyCommand } from './shard_verify.js';
 import { shardColumns, shardDetailColumns, shardView } from './shard_view.js';
 import { whyCommand } from './why_command.js';
@@ -26,6 +27,9 @@ interface ChangeFlags {
   readonly atHex?: string;
 }
 
+type StoreFlag = 'store' | 'from' | 'to';
+type GivenFlags = Omit<ChangeFlags, StoreFlag> & Partial<Record<StoreFlag, StoreName>>;
+
 /**
  * Creates a command that starts an operator and prints it. Unless --no-wait is given, the command fails if
  * the operator does not succeed.
@@ -42,7 +46,13 @@ function operatorCommand(
     .description(description)
     .argument(...shardId)
     .option('--no-wait', 'return as soon as the change is planned')
-    .run(async (admin, shard: number, flags: ChangeFlags) => {
+    .run(async (admin, shard: number, given: GivenFlags) => {
+      const flags: ChangeFlags = {
+        ...given,
+        store: await resolveStoreId(admin, given.store),
+        from: await resolveStoreId(admin, given.from),
+        to: await resolveStoreId(admin, given.to),
+      };
       if (flags.dryRun === true && toDryRun !== undefined) {
         const plan = await admin.planReplicaChange({ shardId: shard, ...toDryRun(flags) });
         await print(plan, `${[...plan.steps, ...plan.warnings.map((text) => `warning: ${text}`)].join('\n')}\n`);
@@ -65,10 +75,11 @@ function listCommand(): Command {
   return adminCommand('list')
     .description('list shards')
     .option('--keyspace <name>', 'only shards of this keyspace')
-    .option('--store <id>', 'only shards with a replica on this store', wholeNumber(1))
-    .run(async (admin, flags: { keyspace?: string; store?: number }) => {
+    .option('--store <store>', `only shards with a replica on this store: ${storeNameHelp}`, parseStoreName)
+    .run(async (admin, flags: { keyspace?: string; store?: StoreName }) => {
+      const storeId = await resolveStoreId(admin, flags.store);
       const shards = [];
-      for await (const shard of admin.listShards(flags.keyspace, flags.store)) shards.push(shardView(shard));
+      for await (const shard of admin.listShards(flags.keyspace, storeId)) shards.push(shardView(shard));
       await printRows(shards, shardColumns);
     });
 }
@@ -109,7 +120,7 @@ export function shardCommand(): Command {
       admin.addReplica({ shardId: shard, storeId: store, learner: learner ?? false, wait }),
     ({ store, learner = false }) => ({ addStoreId: store, learner }),
   )
-    .requiredOption('--store <id>', 'the store that gets the replica', wholeNumber(1))
+    .requiredOption('--store <store>', `the store that gets the replica: ${storeNameHelp}`, parseStoreName)
     .option('--learner', 'add a learner, which does not vote');
   const move = operatorCommand(
     'move-replica',
@@ -117,30 +128,30 @@ export function shardCommand(): Command {
     (admin, shard, { from, to, wait }) => admin.moveReplica({ shardId: shard, fromStoreId: from, toStoreId: to, wait }),
     ({ from, to }) => ({ addStoreId: to, removeStoreId: from }),
   )
-    .requiredOption('--from <id>', 'the store that has the replica', wholeNumber(1))
-    .requiredOption('--to <id>', 'the store that gets the replica', wholeNumber(1));
+    .requiredOption('--from <store>', `the store that has the replica: ${storeNameHelp}`, parseStoreName)
+    .requiredOption('--to <store>', `the store that gets the replica: ${storeNameHelp}`, parseStoreName);
   const remove = operatorCommand(
     'remove-replica',
     'remove the replica on a store',
     (admin, shard, { store, wait }) => admin.removeReplica({ shardId: shard, storeId: store, wait }),
     ({ store }) => ({ removeStoreId: store }),
-  ).requiredOption('--store <id>', 'the store that has the replica', wholeNumber(1));
+  ).requiredOption('--store <store>', `the store that has the replica: ${storeNameHelp}`, parseStoreName);
   const promote = operatorCommand(
     'promote-learner',
     'turn the learner on a store into a voter',
     (admin, shard, { store, wait }) => admin.promoteLearner({ shardId: shard, storeId: store, wait }),
-  ).requiredOption('--store <id>', 'the store of the learner', wholeNumber(1));
+  ).requiredOption('--store <store>', `the store of the learner: ${storeNameHelp}`, parseStoreName);
   const transfer = operatorCommand(
     'transfer-leader',
     'transfer leadership to the replica on a store',
     (admin, shard, { store, wait }) => admin.transferLeader({ shardId: shard, storeId: store, wait }),
-  ).requiredOption('--store <id>', 'the store that should lead', wholeNumber(1));
+  ).requiredOption('--store <store>', `the store that should lead: ${storeNameHelp}`, parseStoreName);
   const release = operatorCommand(
     'release',
     'let the balancer move a shard again after a manual change',
     (admin, shard, { wait }) => admin.releaseShard({ shardId: shard, wait }),
   );
-  const why = whyCommand('shard', (admin, id) => admin.whyShard(id));
+  const why = whyCommand(shardId, (admin, id) => admin.whyShard(id));
   const readCommands = [listCommand(), showCommand(), why, shardVerifyCommand()];
   const changes = [split, merge, add, move, remove, promote, transfer, release];
   return noun('shard', 'list, show and change shards', [...readCommands, ...changes]);

@@ -45,7 +45,7 @@ export function slowCommand(): Command {
     .option('--slowest', 'list the slowest requests instead of the newest')
     .run(async (admin, flags: FilterFlags & { readonly slowest?: boolean }) => {
       const { requests, thresholdMs } = await admin.listSlowRequests({
-        ...toFilter(flags),
+        ...(await toFilter(admin, flags)),
         slowestFirst: flags.slowest === true,
       });
       if (requests.length > 0 || wantsJson()) await printRows(requests.map(slowRequestView), columns);

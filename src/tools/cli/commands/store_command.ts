@@ -3,11 +3,11 @@ import { type Command, Option } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
 import type { GetDrainResponse } from '../../../net/gen/skerry/v1/admin.js';
 import { type Store, StoreState } from '../../../net/gen/skerry/v1/meta.js';
-import { adminCommand, noun, wholeNumber } from '../command_context.js';
-import { CommandError, exitCodes } from '../command_errors.js';
+import { adminCommand, noun } from '../command_context.js';
 import { plural } from '../../../base/plural.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
 import { formatSize, type Column, message, enumName, print, printRows } from '../output.js';
+import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { storeInspectCommand } from './store_inspect.js';
 import { storeSalvageCommand } from './store_salvage.js';
 import { whyCommand } from './why_command.js';
@@ -82,16 +82,6 @@ interface DrainFlags {
   readonly wait?: boolean;
 }
 
-/** Resolves a store id or address to a store id. */
-async function resolveStoreId(admin: AdminClient, provided: string): Promise<number> {
-  if (/^[1-9]\d*$/.test(provided)) return Number(provided);
-  const store = (await admin.listStores()).find(
-    ({ address, state }) => address === provided && state !== StoreState.TOMBSTONE,
-  );
-  if (store === undefined) throw new CommandError(exitCodes.notFound, `no store has the id or the address ${provided}`);
-  return store.storeId;
-}
-
 /** Reports what is left from time to time, and what holds the drain back if nothing has moved. */
 async function waitUntilDrained(admin: AdminClient, storeId: number, leadersOnly: boolean): Promise<void> {
   let reported = { left: '', atMs: performance.now() };
@@ -120,7 +110,7 @@ export function storeCommand(): Command {
     .run(async (admin) => printRows((await admin.listStores()).map(storeView), storeColumns));
   const drain = adminCommand('drain')
     .description('move all replicas off a store')
-    .argument('<store>', 'store id, or its host:port')
+    .argument('<store>', storeNameHelp, parseStoreName)
     .option(
       '--leaders-only',
       'for maintenance: move only the leaders; with --cancel: end maintenance, but not a full drain',
@@ -135,7 +125,7 @@ export function storeCommand(): Command {
       ]),
     )
     .option('--status', 'show what is left on the store, and how long the rest may take')
-    .run(async (admin, provided: string, flags: DrainFlags) => {
+    .run(async (admin, provided: StoreName, flags: DrainFlags) => {
       const storeId = await resolveStoreId(admin, provided);
       if (flags.status === true) {
         const drain = drainView(await admin.getDrain(storeId));
@@ -166,12 +156,15 @@ export function storeCommand(): Command {
     });
   const remove = adminCommand('remove')
     .description('permanently remove a stopped or lost store; it must hold no replicas')
-    .argument('<store>', 'store id', wholeNumber(1))
-    .run(async (admin, storeId: number) => {
+    .argument('<store>', storeNameHelp, parseStoreName)
+    .run(async (admin, provided: StoreName) => {
+      const storeId = await resolveStoreId(admin, provided);
       await admin.removeStore(storeId);
       message(`store ${storeId} is removed; its data directory cannot join again`);
     });
-  const reason = whyCommand('store', (admin, id) => admin.whyStore(id));
+  const reason = whyCommand(['<store>', storeNameHelp, parseStoreName], async (admin, name) =>
+    admin.whyStore(await resolveStoreId(admin, name)),
+  );
   const verbs = [list, drain, remove, reason, storeInspectCommand(), storeSalvageCommand()];
   return noun(
     'store',

@@ -26,7 +26,10 @@ interface TopFlags extends FilterFlags {
 type TopView = Awaited<ReturnType<typeof fetchView>>;
 
 async function fetchView(admin: AdminClient, flags: TopFlags) {
-  const { stores, shards, keys, findings } = await admin.getActivity({ ...toFilter(flags), order: orders[flags.sort] });
+  const { stores, shards, keys, findings } = await admin.getActivity({
+    ...(await toFilter(admin, flags)),
+    order: orders[flags.sort],
+  });
   const noRates = RequestRates.create();
   return {
     findings,

@@ -53,7 +53,8 @@ export class RecordMapping {
     this.#valueField = value ?? (key === undefined ? 'value' : undefined);
     this.requiredFields = [...this.#keyFields, ...(this.#valueField === undefined ? [] : [this.#valueField])];
     // In a file that has its own field names, `tag` and `encoding` are not those of an export.
-    const exportFields = key === undefined && value === undefined ? ['tag', 'encoding', 'revision'] : [];
+    const exportFields =
+      key === undefined && value === undefined ? ['tag', 'encoding', 'revision', 'keyText', 'valueText'] : [];
     this.optionalFields = this.#valueField === undefined ? [] : ['expiresAt', ...exportFields];
     const prefix = keyPrefix === undefined ? null : parseKeyArgument(keyPrefix, flags);
     const isTuple = prefix !== null && flags.literal !== true && isTupleText(keyPrefix ?? '');
