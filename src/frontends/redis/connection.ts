@@ -319,9 +319,11 @@ export class Connection extends RedisSession {
     const isUnordered = command.access === 'read' || !this.frontend.ordersPipelines;
     const effect = command.isScript === true ? 'script' : isUnordered ? 'read' : 'write';
     this.#startInOrder(effect, pending, (isQueued, isAlone) => {
-      if (isQueued) return this.#queue.add(task, keys, isAlone, serveWaiters);
-      queues.submit(task);
-      serveWaiters();
+      if (isQueued) this.#queue.add(task, keys, isAlone, serveWaiters);
+      else {
+        queues.submit(task);
+        serveWaiters();
+      }
     });
   }
 

@@ -4,8 +4,10 @@ import { readSnapshotIdleMs } from '../../../base/limits.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../net/gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
+import { decodeRow } from '../../../net/wire/row_codec.js';
 import { computeDeadlineMs } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
+import type { KeyEntry } from '../raw_types.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import {
   type HistoryCallLimits,
@@ -170,6 +172,13 @@ export class ReadSnapshot {
       // The failure is reported when the page is awaited. The caller may stop before that.
       pending?.catch(() => undefined);
       yield rows;
+    }
+  }
+
+  /** Like pages(), but yields decoded rows. They are copies, because a view would keep its page in memory. */
+  async *entries(scan: SnapshotScan, limits: HistoryCallLimits): AsyncGenerator<KeyEntry, void, undefined> {
+    for await (const rows of this.pages(scan, limits)) {
+      for (const { key, row } of rows) yield { key: Buffer.from(key), ...decodeRow(Buffer.from(row)) };
     }
   }
 

@@ -1,8 +1,6 @@
 import { hasReason, noKey } from '../../../client/core/history/history_calls.js';
 import type { ReadSnapshot } from '../../../client/core/history/read_snapshot.js';
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
-import { asBuffer } from '../../../net/wire/generated_messages.js';
-import { decodeRow } from '../../../net/wire/row_codec.js';
 import { requestMsMax, scannedRowsMax } from '../limits.js';
 import type { RedisRowRange } from './row_transaction.js';
 import { allDatabaseRows, type KeyedRow } from './rows.js';
@@ -55,12 +53,10 @@ export class SnapshotReads {
 
 function toRowSource(snapshot: ReadSnapshot): RowSource {
   return {
-    async *scan({ start = allDatabaseRows.start, end = allDatabaseRows.end, keysOnly = false, pageSize }) {
-      const range = { startKey: start, endKey: end, prefix: noKey, keysOnly, limit: Infinity };
-      for await (const page of snapshot.pages({ ...range, pageSize: pageSize ?? scannedRowsMax }, callLimits)) {
-        // A view of the key would keep the whole page in memory.
-        for (const { key, row } of page) yield { key: Buffer.from(key), ...decodeRow(asBuffer(row)) };
-      }
-    },
+    scan: ({ start = allDatabaseRows.start, end = allDatabaseRows.end, keysOnly = false, pageSize = scannedRowsMax }) =>
+      snapshot.entries(
+        { startKey: start, endKey: end, prefix: noKey, keysOnly, limit: Infinity, pageSize },
+        callLimits,
+      ),
   };
 }

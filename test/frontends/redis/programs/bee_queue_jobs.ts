@@ -16,7 +16,11 @@ const total = scaled(2_000);
 const [workerCount, concurrency, stallInterval] = [3, 5, 2_000];
 
 const errors = new Set<string>();
-const addError = (error: Error | null): void => void (error && errors.add(error.message));
+const addError = (error: Error | null): void => {
+  if (error !== null) errors.add(error.message);
+};
+// Bee-Queue also leaves a failed check for stalled jobs unhandled, which would end the process.
+process.on('unhandledRejection', addError);
 // Without a retry strategy, node_redis 3 gives up when it loses its connection.
 const redis = { url, retry_strategy: () => 100 };
 const openQueue = (isWorker: boolean): Queue =>

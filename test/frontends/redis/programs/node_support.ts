@@ -19,7 +19,8 @@ export function scaled(count: number): number {
 
 /** Waits until `count` returns `total`. */
 export async function waitForCount(total: number, count: () => number, describe = (): string => ''): Promise<void> {
-  for (let [last, changedAtMs] = [count(), Date.now()]; last < total; await sleep(50)) {
+  for (let [last, changedAtMs] = [count(), Date.now()]; last < total;) {
+    await sleep(50);
     if (count() > last) [last, changedAtMs] = [count(), Date.now()];
     assert(Date.now() - changedAtMs < standstillMsMax, `stopped at ${last} of ${total} ${describe()}`);
   }
