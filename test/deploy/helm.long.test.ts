@@ -92,8 +92,8 @@ t.test('names that look like numbers or booleans stay strings', { skip }, async 
   const settings = `${everyPodSetting},serviceMonitor.enabled=true,store.redis=true`;
   const { status, stdout, stderr } = helm('template', 'true', chart, '-n', '2024', '--set', settings, ...kubeVersion);
   t.equal(status, 0, stderr);
-  const json = JSON.stringify(parseAllDocuments(stdout).map((document): unknown => document.toJS()));
-  t.match(json, '"namespace":"2024"');
+  const json = JSON.stringify(parseAllDocuments(stdout).map((document) => document.toJS() as unknown));
+  t.match(json, /"namespace":"2024"/);
   t.strictSame(json.match(/"[\w./]*(namespace|name|instance)":(2024|true)/g), null);
 });
 

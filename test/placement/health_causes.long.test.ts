@@ -2,7 +2,7 @@ import t, { type Test } from 'tap';
 import { placementRegistry } from '../../placement/placement_metrics.js';
 import { must } from '../../src/base/assert.js';
 import { diskReserveBytes } from '../../src/testing/machines/machine.js';
-import { StoreMachine } from '../../src/testing/machines/store_machine.js';
+import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { startWholeCluster, type WholeCluster } from './support/whole_cluster.js';
 
@@ -198,7 +198,7 @@ t.test('a store that returns from a long stop or pause is not blamed on the netw
 t.test('a new store with a wrong address gets no replica, and its clock is not blamed', async (t) => {
   const whole = await start(t);
   const { cluster, clock, admin } = whole;
-  const hidden = new StoreMachine('store-4:1', cluster.environment, 4);
+  const hidden = cluster.newStore('store-4:1');
   hidden.advertiseAddress = 'elsewhere:1';
   hidden.boot();
   await clock.advance(15_000);

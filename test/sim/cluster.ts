@@ -11,7 +11,7 @@ import type { PlacementMember } from '../../placement/group/placement_member.js'
 import { RpcPlacementConnector } from '../../store/placement/placement_calls.js';
 import { MachineCluster } from '../../src/testing/machines/machine_cluster.js';
 import { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
-import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
+import { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { keyspaceName } from './workload.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 
@@ -35,6 +35,11 @@ export class SimCluster extends MachineCluster {
     machine.joinAddresses = () => this.placementSeeds().filter((address) => address !== name);
     this.placements.push(machine);
     return machine;
+  }
+
+  /** Creates a machine for a further store. The caller starts and stops it, and no fault affects it. */
+  newStore(name: string): StoreMachine {
+    return new StoreMachine(name, this.environment, this.prng.nextU32());
   }
 
   /** Starts a store whose configuration names these placement addresses instead of the current ones. */

@@ -91,7 +91,7 @@ t.test('a split creates two shards with distinct ids', async (t) => {
   );
   const outside = await splitAt(other.startKey.length === 0 ? 64 : 192, 0);
   t.equal(reasonOf(outside.error), 'invalidArgument KEY_NOT_IN_SHARD');
-  t.match(outside.error?.message, `split shard ${other.shardId} instead`);
+  t.match(outside.error?.message, new RegExp(`split shard ${other.shardId} instead`));
   t.match((await cluster.call(AdminService.getShard, { shardId: 999 })).error?.message, /^there is no shard 999/);
   const ids = shards.flatMap((shard) => shard.replicas.map((r) => r.replicaId));
   t.equal(new Set(ids).size, 6, 'no replica id is used twice');
