@@ -492,3 +492,5 @@ export const logSegmentBytes = 8 * 1024 * 1024;
 
 /** The lag of a standby keyspace above which `cluster health` warns, like SkerryMirrorLagging. */
 export const mirrorLagWarningMs = 60_000;
+/** The logged role changes that are remembered. Another shard's report of an older one is logged again. */
+export const roleChangesRememberedMax = 1_024;

@@ -4,11 +4,12 @@ import type { RequestCounts } from '../src/net/gen/skerry/v1/activity.js';
 import type { KeyspaceLimitsStatus } from '../src/net/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../src/net/gen/skerry/v1/meta.js';
 import { type AddMetric, type LabelledValues, type Meter, createMeter } from '../src/net/transport/port/metrics.js';
+import { MirrorRole } from '../src/net/gen/skerry/v1/mirror.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { countUnhealthyShards } from './view/shard_health.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
-import { mirrorReports } from './view/mirror_reports.js';
+import { isFrozen, listMirrors, type NamedMirror } from './view/mirror_reports.js';
 import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
@@ -188,22 +189,30 @@ function replicasByStore({ state, leaders }: PlacementMember): LabelledValues {
 
 /** The lag is computed at scrape time, so it keeps growing if a mirror stops reporting. */
 function mirrorMetrics({ gauge }: Meter, member: PlacementMember): void {
-  gauge(
+  const define = (name: string, help: string, valueOf: (mirror: NamedMirror) => number | null): void =>
+    void gauge(
+      name,
+      help,
+      () =>
+        listMirrors(member.state, member.leading?.view ?? null, member.options.runtime.wallMs()).flatMap((mirror) => {
+          const value = valueOf(mirror);
+          return value === null ? [] : [[{ keyspace: mirror.keyspace }, value] as const];
+        }),
+      ['keyspace'],
+    );
+  define(
     'mirror_lag_seconds',
     'Time since the latest point up to which a standby keyspace is complete, by keyspace.',
-    () =>
-      mirrorReports(member.state).flatMap(({ keyspace, report: { completeAtMs } }) =>
-        completeAtMs === null
-          ? []
-          : [[{ keyspace }, Math.max(0, member.options.runtime.wallMs() - completeAtMs) / 1000] as const],
-      ),
-    ['keyspace'],
+    ({ lagMs }) => (lagMs === undefined ? null : lagMs / 1000),
   );
-  gauge(
+  define(
     'mirror_incomplete',
     '1 while a standby keyspace is being copied and cannot be read or promoted, by keyspace.',
-    () =>
-      mirrorReports(member.state).map(({ keyspace, report }) => [{ keyspace }, report.completeAtMs === null ? 1 : 0]),
-    ['keyspace'],
+    ({ role }) => (role === MirrorRole.COPYING ? 1 : role === MirrorRole.STANDBY ? 0 : null),
+  );
+  define(
+    'keyspace_frozen',
+    '1 while a keyspace rejects writes because a switchover or a promotion has not finished, by keyspace.',
+    (mirror) => (isFrozen(mirror) ? 1 : null),
   );
 }

@@ -91,11 +91,13 @@ export const nightlyParts = {
       'consensus/raft/random_group.',
       'frontends/redis/extremes.',
       'frontends/redis/rank_index.',
+      'tools/mirror/random_commands.',
     ],
     env: (seed) => ({
       SEED: String(seed),
       SKERRY_SEED: String(seed),
       SKERRY_CHAOS_SEED: String(seed),
+      MIRROR_SEEDS: '5',
       RAFT_SEEDS: `${seed}..${seed + 199}`,
     }),
   },

@@ -24,7 +24,7 @@
  * - history/: closed revisions, the change log and read snapshots (shard_history.ts)
  * - replicas/: the lifecycle of the store's replicas
  * - expiry/: the TTL index and the removal of expired entries
- * - activity/: request counts, hot keys, slow requests and the audit of range deletes
+ * - activity/: request counts, hot keys, slow requests and the records for the audit log
  * - quotas/: the storage quotas and rate limits of keyspaces
  * - clock/: the cluster time, and the repair of shards whose time is ahead of it
  * - snapshots/: creating and installing shard snapshots

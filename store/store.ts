@@ -8,7 +8,7 @@ import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { StoreAccess } from './access/store_access.js';
 import { ActivityReports } from './activity/activity_reports.js';
 import { slowRequestMsDefault } from './activity/limits.js';
-import { RangeDeleteAudit } from './activity/range_delete_audit.js';
+import { AuditRecords } from './activity/audit_records.js';
 import { RequestMeter } from './activity/request_meter.js';
 import { RoundTrips } from './activity/round_trips.js';
 import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
@@ -112,6 +112,8 @@ export class Store {
       fatal,
     });
     const historyChanged = (shardId: number): void => {
+      // The report to placement has the shard's mirror role, which changes like its history.
+      this.session.shardChanged(shardId);
       this.logRetention.track(shardId);
       this.kv.history.shardChanged(shardId);
       this.kv.watches.shardChanged(shardId);
@@ -122,7 +124,6 @@ export class Store {
       repairs: this.#repairs,
       time: { runtime, clock, clusterVersion: parts.clusterVersion },
       changed: (shardId) => {
-        this.session.shardChanged(shardId);
         this.lockSweeper.track(shardId);
         historyChanged(shardId);
       },
@@ -139,7 +140,7 @@ export class Store {
     this.lockSweeper = new LockSweeper(parts, replicas, lockResolver);
     const locks = { lockConflict: lockResolver.conflict.bind(lockResolver), lockSweeper: this.lockSweeper };
     const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
-    const audit = new RangeDeleteAudit({ runtime, logger, access, recorded: () => this.session.rangeDeleted() });
+    const audit = new AuditRecords({ runtime, logger, access, recorded: () => this.session.auditRecorded() });
     this.activity = new ActivityReports({
       ...parts,
       meter,

@@ -135,6 +135,11 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations: { summary: 'standby {{ $labels.keyspace }} cannot be promoted, because its copy is not complete' }
+      - alert: SkerryKeyspaceFrozen
+        expr: max by (skerry_cluster, keyspace) (skerry_placement_keyspace_frozen) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: 'keyspace {{ $labels.keyspace }} rejects writes: its switchover has not finished' }
       - alert: SkerryCertificateOverdue
         expr: skerry_certificate_overdue == 1
         labels: { severity: critical }

@@ -1,8 +1,16 @@
-import type { KeyspaceDetail, KeyspaceList, KeyspaceSummary } from '../../src/model/dashboard_responses.js';
+import type {
+  KeyspaceDetail,
+  KeyspaceList,
+  KeyspaceSummary,
+  MirrorSummary,
+} from '../../src/model/dashboard_responses.js';
+import { locatePeer } from '../../src/model/mirror_state.js';
 import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
 import { rowsShownMax } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { measureKeyspace } from '../view/keyspace_sizes.js';
+import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../view/mirror_reports.js';
 import type { PageContext, PageQuery } from './page_query.js';
 
 export function buildKeyspaceList(context: PageContext): KeyspaceList {
@@ -26,7 +34,7 @@ export function buildKeyspaceDetail(context: PageContext, { keyspace = '' }: Pag
 }
 
 /** Returns a function that describes a keyspace. The reports of the stores are combined only once. */
-function summarizer({ work: { view, activity } }: PageContext): (keyspace: KeyspaceRecord) => KeyspaceSummary {
+function summarizer({ member, work: { view, activity } }: PageContext): (keyspace: KeyspaceRecord) => KeyspaceSummary {
   const loads = new Map(activity.combine('keyspaces').map(({ keyspaceId, perSecond }) => [keyspaceId, perSecond]));
   const retentions = new Map<number, number>();
   for (const { storeId } of view.state.stores.all()) {
@@ -44,5 +52,20 @@ function summarizer({ work: { view, activity } }: PageContext): (keyspace: Keysp
     readsPerS: loads.get(keyspaceId)?.reads ?? 0,
     writesPerS: loads.get(keyspaceId)?.writes ?? 0,
     retainMs: retentions.get(keyspaceId) ?? null,
+    mirror: summarizeMirror(findMirror(view.state, view, { keyspaceId, name }, member.options.runtime.wallMs())),
   });
+}
+
+function summarizeMirror(mirror: NamedMirror | null): MirrorSummary | null {
+  if (mirror === null) return null;
+  return {
+    role:
+      Object.entries(MirrorRole)
+        .find(([, role]) => role === mirror.role)?.[0]
+        .toLowerCase() ?? 'unknown',
+    isFrozen: isFrozen(mirror),
+    peer: mirror.peer === undefined ? null : locatePeer(mirror.peer),
+    lagMs: mirror.lagMs ?? null,
+    problem: findMirrorWarnings([mirror])[0]?.problem ?? null,
+  };
 }

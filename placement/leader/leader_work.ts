@@ -1,11 +1,10 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { RangeDeleteRecord } from '../../src/net/gen/skerry/v1/activity.js';
 import type { Schedule } from '../../src/net/gen/skerry/v1/admin.js';
 import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
 import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
-import { type Audit, toAuditEntry } from '../audit_log.js';
+import type { Audit } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
 import { LoadHistory } from '../view/load_history.js';
@@ -51,6 +50,7 @@ import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
 import { FailoverPause } from './failover_pause.js';
 import { SlowStoreWatch } from './slow_store_watch.js';
+import { StoreAudit } from './store_audit.js';
 import { type SessionSink, type StoreSession, StoreSessions } from './store_sessions.js';
 import { TypedFailure } from '../typed_failure.js';
 
@@ -118,6 +118,7 @@ export class LeaderWork {
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
+  readonly #storeAudit: StoreAudit;
   readonly #slowStoreWatch: SlowStoreWatch;
   readonly #journal: OperatorJournal;
   readonly #scrubResults: LogQueue<ScrubResult>;
@@ -151,6 +152,7 @@ export class LeaderWork {
     };
     this.events = new EventLog(state().metadata, wallMs, toLog);
     this.eventWatch = new EventWatch(this.view, this.events);
+    this.#storeAudit = new StoreAudit(this.events, options.audit);
     this.#slowStoreWatch = new SlowStoreWatch(this.view, this.events, toLog);
     this.#descriptors = new LogQueue({
       ...toLog,
@@ -239,7 +241,8 @@ export class LeaderWork {
       this.view.slowStores.delays.record(storeId, frame.activity, frame.store?.load, this.view.nowMs);
       this.slowRequests.record(storeId, frame.store?.incarnation ?? 0, frame.activity.slowRequests);
     }
-    if (frame.rangeDeletes !== undefined) this.#auditRangeDeletes(storeId, frame.rangeDeletes.records);
+    if (frame.rangeDeletes !== undefined)
+      this.sessions.acknowledgeAudit(storeId, this.#storeAudit.write(storeId, frame.rangeDeletes, this.view.state));
     const dropped = new Set<number>();
     for (const report of frame.shards) {
       const { shardId = 0, keyspaceId = 0 } = report.shard ?? {};
@@ -269,14 +272,6 @@ export class LeaderWork {
     if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
     this.#descriptors.flush();
     this.#journal.flush();
-  }
-
-  #auditRangeDeletes(storeId: number, records: readonly RangeDeleteRecord[]): void {
-    const { keyspaces } = this.view.state;
-    for (const record of records) {
-      this.#options.audit?.(toAuditEntry(record, storeId, keyspaces.get(record.keyspaceId)?.name ?? ''));
-    }
-    this.sessions.acknowledgeAudit(storeId, records.at(-1)?.sequence ?? 0);
   }
 
   #heartbeat(storeId: number, report: StoreReport): void {

@@ -7,7 +7,7 @@ import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark } from '../state/slow_marks.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
-import { findMirrorWarnings } from '../view/mirror_reports.js';
+import { findFrozenIssues, findMirrorWarnings, listMirrors } from '../view/mirror_reports.js';
 import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
@@ -50,6 +50,7 @@ export function clusterStatus(
     versionHeld: state.isVersionHeld,
     versionBlockers: [...member.versionBlockers],
     warnings: findWarnings(member, work),
+    mirrors: listMirrors(state, view, member.options.runtime.wallMs()),
   };
 }
 
@@ -57,7 +58,7 @@ export function clusterStatus(
 export function findWarnings({ state, options }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   return [
     ...findMachineWarnings(state),
-    ...findMirrorWarnings(state, options.runtime.wallMs()),
+    ...findMirrorWarnings(listMirrors(state, work?.view ?? null, options.runtime.wallMs())),
     ...(work === null
       ? []
       : [
@@ -141,6 +142,7 @@ function findHealthIssues(
       );
     }
   }
+  found.push(...findFrozenIssues(listMirrors(state, work?.view ?? null, member.options.runtime.wallMs())));
   for (const { destination, report } of backupReports(state.metadata)) {
     if (report.problem === null) continue;
     const at = new Date(report.endedAtMs).toISOString();

@@ -31,6 +31,7 @@ export interface ShardStatus {
   readonly version: number;
   readonly readsPerS: number;
   readonly writesPerS: number;
+  readonly mirror?: ShardReport['mirror'];
 }
 
 /** The load that a shard's former leader reported. It is used until the new leader has measured its own. */
@@ -216,6 +217,7 @@ export class ClusterView {
       version,
       readsPerS,
       writesPerS,
+      ...(report.mirror && { mirror: report.mirror }),
     });
     const record = this.state.shards.get(reported.shardId);
     this.shardChanged(reported.shardId);

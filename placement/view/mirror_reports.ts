@@ -1,31 +1,104 @@
 import { type MirrorReport, mirrorReportPrefix, readMirrorReport } from '../../src/model/mirror_report.js';
+import { describePeer, isWritableRole } from '../../src/model/mirror_state.js';
 import type { HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
+import { type KeyspaceMirror, MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
 import { mirrorLagWarningMs } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import type { KeyspaceRecord } from '../state/state_records.js';
+import type { ClusterView } from './cluster_view.js';
 
-/** Lists the reports that mirrors have written to the metadata table, for the keyspaces that still exist. */
-export function mirrorReports({
-  metadata,
-  keyspaces,
-}: ClusterState): { readonly keyspace: string; readonly report: MirrorReport }[] {
-  return [...metadata.list(mirrorReportPrefix, '')].flatMap(({ key, value }) => {
-    const keyspace = key.slice(mirrorReportPrefix.length);
-    const report = readMirrorReport(value);
-    return report !== null && keyspaces.get(report.keyspaceId)?.name === keyspace ? [{ keyspace, report }] : [];
+/**
+ * The roles of keyspaces come from the shard leaders, so they are right however a command ended. The progress
+ * of a standby comes from the report that its mirror writes to the metadata table.
+ */
+
+export interface NamedMirror extends KeyspaceMirror {
+  readonly keyspace: string;
+}
+
+/** From the most restrictive. A keyspace whose shards differ is shown with the first role that one has. */
+const rolesInOrder = [
+  MirrorRole.FROZEN,
+  MirrorRole.COPYING,
+  MirrorRole.ADOPTING,
+  MirrorRole.STANDBY,
+  MirrorRole.PROMOTED,
+] as const;
+
+/** Without a view, or with stores of release 0.3.0, only the standbys with a report are known. */
+export function listMirrors(state: ClusterState, view: ClusterView | null, wallMs: number): NamedMirror[] {
+  const mirrors = [...state.keyspaces.all()].flatMap((keyspace) => findMirror(state, view, keyspace, wallMs) ?? []);
+  return mirrors.sort((a, b) => (a.keyspace < b.keyspace ? -1 : 1));
+}
+
+export function findMirror(
+  state: ClusterState,
+  view: ClusterView | null,
+  { keyspaceId, name }: Pick<KeyspaceRecord, 'keyspaceId' | 'name'>,
+  wallMs: number,
+): NamedMirror | null {
+  const peers = new Map<MirrorRole, KeyspaceMirror['peer']>();
+  for (const { shardId } of view === null ? [] : state.shards.in(keyspaceId)) {
+    const mirror = view?.status(shardId)?.mirror;
+    if (mirror !== undefined) peers.set(mirror.role, mirror.peer);
+  }
+  const report = findReport(state, keyspaceId, name);
+  if (peers.size === 0 && report !== null)
+    peers.set(report.completeAtMs === null ? MirrorRole.COPYING : MirrorRole.STANDBY, undefined);
+  const role = rolesInOrder.find((one) => peers.has(one));
+  if (role === undefined) return null;
+  const completeAtMs = role === MirrorRole.STANDBY ? (report?.completeAtMs ?? null) : null;
+  return {
+    keyspaceId,
+    keyspace: name,
+    role,
+    peer: peers.get(role),
+    isPartlyWritable: !isWritableRole(role) && [...peers.keys()].some(isWritableRole),
+    lagMs: completeAtMs === null ? undefined : Math.max(0, Math.round(wallMs - completeAtMs)),
+    problem: role === MirrorRole.STANDBY || role === MirrorRole.COPYING ? (report?.problem ?? '') : '',
+  };
+}
+
+function findReport({ metadata }: ClusterState, keyspaceId: number, name: string): MirrorReport | null {
+  const entry = metadata.get(mirrorReportPrefix + name);
+  const report = entry === undefined ? null : readMirrorReport(entry.value);
+  return report?.keyspaceId === keyspaceId ? report : null;
+}
+
+/** Whether a keyspace rejects writes that no other keyspace may accept, until a command finishes. */
+export function isFrozen({ role, isPartlyWritable }: KeyspaceMirror): boolean {
+  return role === MirrorRole.FROZEN || role === MirrorRole.ADOPTING || isPartlyWritable;
+}
+
+export function findFrozenIssues(mirrors: readonly NamedMirror[]): { text: string; command: string }[] {
+  return mirrors.filter(isFrozen).map(({ keyspace, role, peer }) => ({
+    text:
+      role === MirrorRole.FROZEN
+        ? `keyspace ${keyspace} rejects writes until its switchover to ${describePeer(peer)} has finished: ` +
+          'if `skerry mirror promote` was interrupted, repeat it there'
+        : `keyspace ${keyspace} rejects writes while its role changes: if a mirror command was interrupted, repeat it`,
+    command: statusCommand(keyspace),
+  }));
+}
+
+export function findMirrorWarnings(mirrors: readonly NamedMirror[]): HealthWarning[] {
+  return mirrors.flatMap((mirror) => {
+    const { keyspace } = mirror;
+    const problem = describeProblem(mirror);
+    return problem === null
+      ? []
+      : [{ problem: `standby keyspace ${keyspace} ${problem}`, command: statusCommand(keyspace) }];
   });
 }
 
-export function findMirrorWarnings(state: ClusterState, wallMs: number): HealthWarning[] {
-  return mirrorReports(state).flatMap(({ keyspace, report }) => {
-    const problem = describeProblem(report, wallMs);
-    const command = `skerry mirror status --keyspace ${keyspace}`;
-    return problem === null ? [] : [{ problem: `standby keyspace ${keyspace} ${problem}`, command }];
-  });
-}
-
-function describeProblem({ completeAtMs, problem }: MirrorReport, wallMs: number): string | null {
-  if (problem !== null) return `does not follow its source: ${problem}`;
-  if (completeAtMs === null) return 'cannot be read or promoted until its copy is complete';
-  const lagMs = wallMs - completeAtMs;
+function describeProblem({ role, lagMs, problem }: KeyspaceMirror): string | null {
+  if (problem !== '') return `does not follow its source: ${problem}`;
+  if (role === MirrorRole.COPYING) return 'cannot be read or promoted until its copy is complete';
+  if (role !== MirrorRole.STANDBY) return null;
+  if (lagMs === undefined) return 'has an unknown lag, because no mirror has reported it';
   return lagMs > mirrorLagWarningMs ? `is ${Math.floor(lagMs / 1000)} s behind its source` : null;
+}
+
+function statusCommand(keyspace: string): string {
+  return `skerry mirror status --keyspace ${keyspace}`;
 }

@@ -201,6 +201,18 @@ export interface KeyspaceSummary {
   readonly writesPerS: number;
   /** The retention of the change log. It is 0 if only a backup keeps the log, and null if there is no log. */
   readonly retainMs: number | null;
+  /** It is null for an ordinary keyspace, and absent if placement is of an earlier release. */
+  readonly mirror?: MirrorSummary | null;
+}
+
+export interface MirrorSummary {
+  readonly role: string;
+  /** True if it rejects writes until a switchover or a promotion has finished. */
+  readonly isFrozen: boolean;
+  /** The keyspace on the other side and the lag of a standby, or null if they are unknown. */
+  readonly peer: string | null;
+  readonly lagMs: number | null;
+  readonly problem: string | null;
 }
 
 export interface KeyspaceDetail {

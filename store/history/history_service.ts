@@ -1,6 +1,6 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { findVersionLack, historyVersion, mirrorVersion } from '../../src/model/cluster_version.js';
-import { compareClaims } from '../../src/model/mirror_state.js';
+import { classifyRoleChange, compareClaims, compareRecords } from '../../src/model/mirror_state.js';
 import type { MirrorCommand } from '../../src/net/gen/skerry/v1/mirror.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
@@ -26,6 +26,7 @@ import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.
 import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
+import type { AuditRecords } from '../activity/audit_records.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, notInWheel } from '../kv/deadline_wheel.js';
@@ -64,6 +65,7 @@ export interface HistoryRequest extends KeySpan {
 export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion'> {
   readonly replicas: Replicas;
   readonly access: StoreAccess;
+  readonly audit: Pick<AuditRecords, 'roleChanged'>;
   readonly batcher: ReadBatcher;
   readonly deadlines: DeadlineWheel;
   readonly revisionBounds: RevisionBounds;
@@ -243,7 +245,17 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       if (kind === 'refused') call.fail(serverIsBusy('shard_merging', busyRetryAfterMs));
       else this.#respond(call, op);
     };
-    proposeAdmin(call.group, { $case: 'mirror', value }, whenApplied(call, applied));
+    const before = call.machine.state.mirror?.record;
+    proposeAdmin(call.group, { $case: 'mirror', value }, (outcome) => {
+      // The change is recorded even if its caller has gone, as after Ctrl-C.
+      const after = call.machine.state.mirror?.record;
+      if (outcome.status === 'applied' && after !== undefined && compareRecords(after, value.record) === 0) {
+        const change = classifyRoleChange(before, after);
+        const details = { peer: after.peer ?? before?.peer, claimEpoch: after.claim?.epoch ?? 0 };
+        if (change !== null) this.#options.audit.roleChanged(call, { change, ...details });
+      }
+      whenApplied(call, applied)(outcome);
+    });
   }
 
   /** Waits until there is something to report, or until the request's waiting time has passed. */

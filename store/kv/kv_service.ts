@@ -16,7 +16,7 @@ import {
   type WireOp,
 } from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess, Requester } from '../access/store_access.js';
-import type { RangeDeleteAudit } from '../activity/range_delete_audit.js';
+import type { AuditRecords } from '../activity/audit_records.js';
 import type { RequestMeter } from '../activity/request_meter.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
@@ -52,7 +52,7 @@ export interface KvServiceOptions extends Pick<
   readonly replicas: Replicas;
   readonly access: StoreAccess;
   readonly meter: RequestMeter;
-  readonly audit: RangeDeleteAudit;
+  readonly audit: AuditRecords;
   readonly lockConflict: LockListener;
   readonly lockSweeper: Pick<LockSweeper, 'abandon'>;
   readonly forward: Forward;

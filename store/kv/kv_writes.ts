@@ -175,7 +175,7 @@ export class KvWrites {
   }
 
   #respondToWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
-    const response = encodeWriteResponse(result, call.machine.shardId);
+    const response = encodeWriteResponse(result, call.machine);
     if (response === null) this.#fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
     else if (Buffer.isBuffer(response)) call.complete(ResultKind.write, response);
     else call.fail(response);
@@ -206,7 +206,7 @@ function encodeConflict({ current, failedChecks }: Extract<WriteOutcome, { kind:
 /** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
 function encodeWriteResponse(
   result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
-  shardId: number,
+  { shardId, state }: KvCall['machine'],
 ): Buffer | TypedError | null {
   switch (result.kind) {
     case 'written':
@@ -220,7 +220,7 @@ function encodeWriteResponse(
     case 'counterFailed':
       return counterError(result);
     case 'mirrored':
-      return mirrorError(result.reason);
+      return mirrorError(result.reason, state.mirror);
     case 'sessionExpired':
       return sessionExpired(result.sessionId);
     case 'removed':

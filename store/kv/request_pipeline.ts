@@ -19,7 +19,7 @@ import {
   type WireOp,
 } from '../../src/net/wire/kv_codec.js';
 import { authorizeRoutes } from '../access/key_authorization.js';
-import { deletesRange, type RangeDeleteAudit } from '../activity/range_delete_audit.js';
+import { deletesRange, type AuditRecords } from '../activity/audit_records.js';
 import { busyRetryAfterMs } from '../limits.js';
 import type { KeyspaceLimiter, KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import { grows, mayGrow } from '../quotas/write_growth.js';
@@ -44,7 +44,7 @@ interface PipelineParts {
   readonly context: KvCallContext;
   readonly replicas: Replicas;
   readonly limiters: KeyspaceLimiters;
-  readonly audit: RangeDeleteAudit;
+  readonly audit: AuditRecords;
   readonly forward: Forward;
   readonly fatal: (error: unknown) => void;
 }

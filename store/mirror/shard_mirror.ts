@@ -1,4 +1,4 @@
-import { mirrorVersion } from '../../src/model/cluster_version.js';
+import { mirrorLineageVersion, mirrorVersion } from '../../src/model/cluster_version.js';
 import {
   compareClaims,
   compareRecords,
@@ -6,6 +6,7 @@ import {
   incompleteReason,
   isStandby,
   isWritable,
+  locatePeer,
   readOnlyReason,
 } from '../../src/model/mirror_state.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
@@ -26,16 +27,28 @@ export function applyMirrorCommand(
   before: ShardMirror | null,
   { claim, record, release }: MirrorCommand,
   timeMs: number,
+  clusterVersion: number,
 ): ShardMirror | null {
   if (compareClaims(claim, before?.claim) < 0) return before;
   const claimed = { record: undefined, recordedAtMs: 0, ...before, claim, claimedAtMs: release ? 0 : timeMs };
-  return storeRecord(claimed, record, timeMs);
+  return storeRecord(claimed, limitToVersion(record, clusterVersion), timeMs);
 }
 
 /** Stores the record that a write of the mirror carries, if it has one. */
-export function recordProgress(mirror: ShardMirror, encoded: Buffer, timeMs: number): ShardMirror {
+export function recordProgress(
+  mirror: ShardMirror,
+  encoded: Buffer,
+  timeMs: number,
+  clusterVersion: number,
+): ShardMirror {
   // The decoder returns views, which would keep the whole log entry in memory.
-  return storeRecord(mirror, tryDecode(MirrorRecord, Buffer.from(encoded)), timeMs);
+  return storeRecord(mirror, limitToVersion(tryDecode(MirrorRecord, Buffer.from(encoded)), clusterVersion), timeMs);
+}
+
+/** Earlier releases drop the fields that they do not know, and all replicas must store the same row. */
+function limitToVersion(record: MirrorRecord | undefined, clusterVersion: number): MirrorRecord | undefined {
+  if (record === undefined || clusterVersion >= mirrorLineageVersion) return record;
+  return { ...record, lineage: undefined, peer: record.peer && { ...record.peer, placement: '' } };
 }
 
 function storeRecord(mirror: ShardMirror, record: MirrorRecord | undefined, timeMs: number): ShardMirror {
@@ -89,27 +102,29 @@ export function findMirrorRejection(
   return mirror.record?.role === MirrorRole.FROZEN ? 'frozen' : 'standby';
 }
 
-const errors: Readonly<Record<MirrorRejection, readonly [reason: string, message: string]>> = {
-  standby: [
-    readOnlyReason,
-    'the keyspace is a read-only standby: write to its source, or make it writable with `skerry mirror promote`',
-  ],
-  frozen: [
-    readOnlyReason,
-    'the keyspace is read-only because of a switchover: write to its standby once `skerry mirror promote` has finished',
-  ],
-  incomplete: [
-    incompleteReason,
-    'the keyspace is a standby whose copy is not complete: use its source, and see `skerry mirror status`',
-  ],
-  fenced: [fencedReason, 'another mirror or a promotion has taken over the standby'],
-};
-
-export function mirrorError(rejection: MirrorRejection): TypedError {
-  return failedPrecondition(...errors[rejection]);
+/** The errors name the peer, because after a switchover that is where an application must go. */
+export function mirrorError(rejection: MirrorRejection, mirror: ShardMirror | null): TypedError {
+  const peer = mirror?.record?.peer;
+  const name = (relation: string): string => (peer === undefined ? relation : `${relation}, ${locatePeer(peer)},`);
+  switch (rejection) {
+    case 'standby': {
+      const remedy = `write to ${name('its source')} or make it writable with \`skerry mirror promote\``;
+      return failedPrecondition(readOnlyReason, `the keyspace is a read-only standby: ${remedy}`);
+    }
+    case 'frozen': {
+      const remedy = `write to ${name('its standby')} once \`skerry mirror promote\` has finished`;
+      return failedPrecondition(readOnlyReason, `the keyspace is read-only because of a switchover: ${remedy}`);
+    }
+    case 'incomplete': {
+      const remedy = `use ${name('its source')} and see \`skerry mirror status\``;
+      return failedPrecondition(incompleteReason, `the keyspace is a standby whose copy is not complete: ${remedy}`);
+    }
+    case 'fenced':
+      return failedPrecondition(fencedReason, 'another mirror or a promotion has taken over the standby');
+  }
 }
 
 /** Returns the error if the shard must not be read. */
 export function checkComplete(mirror: ShardMirror | null): TypedError | null {
-  return isIncomplete(mirror) ? mirrorError('incomplete') : null;
+  return isIncomplete(mirror) ? mirrorError('incomplete', mirror) : null;
 }

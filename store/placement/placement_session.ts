@@ -12,7 +12,7 @@ import {
 import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { ActivityReports } from '../activity/activity_reports.js';
-import type { RangeDeleteAudit } from '../activity/range_delete_audit.js';
+import type { AuditRecords } from '../activity/audit_records.js';
 import type { CommandExecutor } from './command_executor.js';
 import type { KnownAddresses } from './known_addresses.js';
 import {
@@ -36,7 +36,7 @@ interface PlacementSessionOptions extends Pick<
   readonly executor: Pick<CommandExecutor, 'execute'>;
   readonly storeReport: () => StoreReport;
   readonly activity: Pick<ActivityReports, 'take' | 'resend'>;
-  readonly audit: Pick<RangeDeleteAudit, 'hasUnsent' | 'take' | 'acknowledge' | 'resend' | 'stop'>;
+  readonly audit: Pick<AuditRecords, 'hasUnsent' | 'take' | 'acknowledge' | 'resend' | 'stop'>;
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
@@ -109,7 +109,7 @@ export class PlacementSession {
   }
 
   /** Schedules the sending of a record for the audit log. */
-  rangeDeleted(): void {
+  auditRecorded(): void {
     this.#scheduleFlush();
   }
 
@@ -260,7 +260,7 @@ export class PlacementSession {
     if (this.#options.reports.isAnyAhead(shards)) this.reportNow();
     if (count > 0) this.#send({ shards, noLongerLed, results, checksums });
     const { audit } = this.#options;
-    if (audit.hasUnsent) this.#send({ rangeDeletes: { records: audit.take() } });
+    if (audit.hasUnsent) this.#send({ rangeDeletes: audit.take() });
     this.#scheduleFlush();
   }
 

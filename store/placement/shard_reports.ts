@@ -1,5 +1,6 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import type { RangeSize } from '../../src/storage/engine.js';
+import { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
 import type {
   HeldReplica,
   ReplicaProgress,
@@ -33,8 +34,8 @@ type ShardSize = Pick<RangeSize, 'bytes' | 'keys'>;
 
 /**
  * Decides which shards to report to placement. Each shard that this store leads is reported once per session,
- * and then only when its descriptor, term, size, load or replica health changes. Match indexes are included
- * but never trigger a report.
+ * and then only when its descriptor, term, size, load, mirror role or replica health changes. Match indexes
+ * are included but never trigger a report.
  */
 export class ShardReports {
   readonly #replicas: Replicas;
@@ -225,7 +226,12 @@ export class ShardReports {
   #report(machine: ShardStateMachine, group: Group): ShardReport {
     const status = group.status();
     const size = this.#currentSize(machine);
+    const { mirror } = machine.state;
     return {
+      mirror:
+        mirror === null
+          ? undefined
+          : { role: mirror.record?.role ?? MirrorRole.UNSPECIFIED, peer: mirror.record?.peer },
       shard: machine.shard,
       leaderReplicaId: machine.replicaId,
       term: status.term,
@@ -273,9 +279,11 @@ function heldReplica({ shardId, replicaId, shard }: ShardStateMachine): HeldRepl
 }
 
 function fingerprint(report: ShardReport): string {
-  const { shard, term, progress } = report;
+  const { shard, term, progress, mirror } = report;
+  const role =
+    mirror === undefined ? '' : ` ${mirror.role} ${mirror.peer?.clusterId ?? 0}.${mirror.peer?.keyspaceId ?? 0}`;
   const health = progress.map((p) => `${p.replicaId}${p.down ? 'd' : ''}${p.pending ? 'p' : ''}`).join();
-  return `${shard?.epoch?.confVer ?? 0}.${shard?.epoch?.version ?? 0} ${term} ${health}`;
+  return `${shard?.epoch?.confVer ?? 0}.${shard?.epoch?.version ?? 0} ${term} ${health}${role}`;
 }
 
 function changedSignificantly(known: ShardSize, now: ShardSize, changeMin: ShardSize = sizeChangeMin): boolean {

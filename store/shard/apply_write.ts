@@ -70,7 +70,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
   const findings = applyMutations(shard, write, ranges, ctx);
   if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {
-    shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs));
+    shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs, ctx.stamp.clusterVersion));
   }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
   sessions.record(command, index, written);

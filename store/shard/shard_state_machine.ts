@@ -412,7 +412,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
     const { clock, history, mirror } = state;
     const { revision } = clock;
     clock.tick(ctx.stamp);
-    state.setMirror(applyMirrorCommand(mirror, command, clock.timeMs));
+    state.setMirror(applyMirrorCommand(mirror, command, clock.timeMs, ctx.stamp.clusterVersion));
     // The log of a copy passes through inconsistent states, so no feed may read it.
     if (history !== null && isIncomplete(mirror)) state.setHistory(dropChanges(history, revision));
     this.#host.historyChanged(this.shardId);

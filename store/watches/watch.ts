@@ -183,7 +183,7 @@ export class ShardWatches implements ChangeListener {
   changed(change: AppliedChange): void {
     if (change.kind === 'internal') return;
     const { revision } = change;
-    if (change.kind === 'deleteRange') this.#rangeDeleted(change.start, change.end);
+    if (change.kind === 'deleteRange') this.#auditRecorded(change.start, change.end);
     else if (change.kind !== 'set') this.#notify(change.key, () => encodeTombstone(change.kind, revision));
     else {
       const { key, head, value } = change;
@@ -196,7 +196,7 @@ export class ShardWatches implements ChangeListener {
     }
   }
 
-  #rangeDeleted(start: Buffer, end: Buffer): void {
+  #auditRecorded(start: Buffer, end: Buffer): void {
     for (const watch of this.all()) {
       if (watch.target.start.compare(end) >= 0 || watch.target.end.compare(start) <= 0) continue;
       watch.requireReread();

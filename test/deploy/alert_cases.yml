@@ -256,6 +256,14 @@ tests:
       - { expr: *firing, eval_time: 59m, exp_samples: [] }
       - { expr: *firing, eval_time: 61m, exp_samples: [{ labels: '{alertname="SkerryStandbyIncomplete"}', value: 1 }] }
 
+  - name: SkerryKeyspaceFrozen
+    interval: 1m
+    input_series:
+      - { series: 'skerry_placement_keyspace_frozen{instance="p1",keyspace="orders"}', values: 1+0x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 0m, exp_samples: [] }
+      - { expr: *firing, eval_time: 2m, exp_samples: [{ labels: '{alertname="SkerryKeyspaceFrozen"}', value: 1 }] }
+
   - name: SkerryKeyspaceNearQuota
     interval: 1m
     input_series:

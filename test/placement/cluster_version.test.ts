@@ -106,9 +106,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 6: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 6: upgrade/],
-    [{ supportedVersions: { min: 7, max: 8 } }, /supports cluster versions 7 to 8, but the cluster has version 6/],
+    [{}, /supports cluster version 0, but the cluster has version 7: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 7: upgrade/],
+    [{ supportedVersions: { min: 8, max: 9 } }, /supports cluster versions 8 to 9, but the cluster has version 7/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -117,7 +117,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 6/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 7/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {

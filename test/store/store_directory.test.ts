@@ -70,8 +70,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 7, required: 7 });
+    second.recordClusterVersion({ active: 8, required: 8 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 6, but the cluster has version 7/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 7, but the cluster has version 8/);
   },
 );

@@ -131,6 +131,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#placement.clusterId;
   }
 
+  get connectionsOpened(): number {
+    return this.#pool.connectionsOpened;
+  }
+
   get sessionId(): number {
     return this.#router.session.id;
   }

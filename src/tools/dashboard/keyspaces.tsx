@@ -1,6 +1,7 @@
 import type { KeyspaceSummary } from '../../model/dashboard_responses.js';
 import { Chart } from './chart.js';
 import { bytes, count, duration, plural, rate } from './format.js';
+import { Mirrors } from './mirrors.js';
 import { type Figure, Figures, KeyspaceLink, State, Table } from './parts.js';
 import { type ComponentChildren, Fragment, h } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
@@ -31,6 +32,7 @@ export const keyspaces: View<'keyspaces'> = {
         ]}
       />
       {keyspacesLeftOut > 0 && <p class="none">{`and ${plural(keyspacesLeftOut, 'smaller keyspace')}`}</p>}
+      <Mirrors keyspaces={rows} />
     </>
   ),
 };
@@ -53,6 +55,7 @@ export const keyspace: View<'keyspace'> = {
           <a href={linkTo('slow', params)}>Its slow requests</a>
         </p>
         <Figures figures={listFigures(row)} />
+        <Mirrors keyspaces={[row]} />
         <div class="charts">
           <Chart
             key={`size ${quota.length}`}

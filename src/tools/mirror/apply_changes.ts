@@ -2,19 +2,26 @@ import { mutationBytes } from '../../client/core/mutations.js';
 import type { LogBatch, LoggedChange } from '../../client/index.js';
 import { transactionBytesMax, transactionKeysMax } from '../../client/limits.js';
 import { inRange, type KeySpan, tokenBytes, toMapKey } from '../../model/encoded_key.js';
-import { MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorLineage, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import { decodeRow, mayExpire } from '../../net/wire/row_codec.js';
 import { toRecords } from '../backup/change_log.js';
 import type { KeyspaceClaim } from './claim.js';
 import { batchBytesMax, batchKeysMax, rangeKeysMax } from './limits.js';
+import { extendLineage } from './lineage.js';
 import type { MirrorSource } from './source.js';
+import { isVerified, verifyLineage } from './verify_lineage.js';
 
 /** Applies the source's changes from the standby's cursor up to a revision, or until the claim ends. */
 export async function applyChanges(claim: KeyspaceClaim, source: MirrorSource, upTo?: number): Promise<void> {
-  const applier = new ChangeApplier(claim, source);
-  for await (const batch of source.changes(claim.record.cursor, upTo, claim.signal)) await applier.apply(batch);
+  do {
+    const applier = new ChangeApplier(claim, source, await verifyLineage(claim, source));
+    for await (const batch of source.changes(claim.record.cursor, upTo, claim.signal)) {
+      if (!isVerified(claim, source)) break;
+      await applier.apply(batch);
+    }
+  } while (!isVerified(claim, source));
 }
 
 /**
@@ -72,8 +79,11 @@ class ChangeApplier {
   readonly #source: MirrorSource;
   readonly #isOrdered: boolean;
   #pending = new MutationSet();
+  /** It covers the whole current batch, and is stored no later than any of its changes. */
+  #lineage: MirrorLineage;
 
-  constructor(claim: KeyspaceClaim, source: MirrorSource) {
+  constructor(claim: KeyspaceClaim, source: MirrorSource, lineage: MirrorLineage) {
+    this.#lineage = lineage;
     this.#claim = claim;
     this.#source = source;
     this.#isOrdered = claim.client.isOrdered;
@@ -84,6 +94,7 @@ class ChangeApplier {
   }
 
   async apply({ changes, resolved }: LogBatch): Promise<void> {
+    this.#lineage = extendLineage(this.#lineage, { changes, resolved });
     for (const { revision, group } of groupByRevision(changes)) {
       const mutations = new MutationSet();
       const records = toRecords(group);
@@ -106,6 +117,7 @@ class ChangeApplier {
     const keys = this.#isReadable ? await client.mirror.listKeys(span, rangeKeysMax, options) : null;
     if (keys === null) {
       await this.#flush(revision - 1);
+      await this.#saveLineage();
       // The closed revisions order the deletions of all shards between the adjacent commits.
       await this.#claim.closeRevision();
       await client.mirror.deleteSpan(span, options);
@@ -134,8 +146,16 @@ class ChangeApplier {
     const mutations = [...this.#pending.byKey.values()];
     this.#pending = new MutationSet();
     if (mutations.length === 0 && cursor <= claim.record.cursor) return;
-    if (!this.#isReadable) await claim.writeUnordered(mutations.splice(0), cursor);
-    await claim.commit(mutations, this.#source.describeProgress(cursor, claim.record));
+    if (!this.#isReadable && mutations.length > 0) {
+      await this.#saveLineage();
+      await claim.writeUnordered(mutations.splice(0), cursor);
+    }
+    await claim.commit(mutations, { ...this.#source.describeProgress(cursor, claim.record), lineage: this.#lineage });
+  }
+
+  /** Must precede a write that carries no record. */
+  async #saveLineage(): Promise<void> {
+    if (this.#claim.record.lineage !== this.#lineage) await this.#claim.commit([], { lineage: this.#lineage });
   }
 }
 

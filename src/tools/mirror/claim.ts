@@ -1,17 +1,13 @@
 import type { TimerHandle } from '../../base/runtime.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
-import type { MirrorState } from '../../client/core/history/mirror_access.js';
+import { firstShard, type MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { mutationBytes } from '../../client/core/mutations.js';
-import type { KeySpan } from '../../model/encoded_key.js';
 import { fencedReason } from '../../model/mirror_state.js';
 import { type MirrorClaim, MirrorRecord } from '../../net/gen/skerry/v1/mirror.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import { batchBytesMax, batchKeysMax, copyWritesMax, heartbeatMs, requestTimeoutMs, writeTimeoutMs } from './limits.js';
-
-/** The claim is renewed in one shard, so that the others can hibernate. */
-const firstShard: KeySpan = { startKey: Buffer.alloc(0), endKey: Buffer.of(0) };
 
 /**
  * The exclusive right to change a keyspace's mirror record, and to write to it while it is a standby.
@@ -132,6 +128,7 @@ export class KeyspaceClaim {
     return batches;
   }
 
+  /** The claim is renewed in one shard, so that the others can hibernate. */
   #renew(): void {
     if (this.#isRenewing) return;
     this.#isRenewing = true;

@@ -7,7 +7,9 @@ import { asBuffer } from '../../net/wire/generated_messages.js';
 import { applyChanges, hideStandby, revealStandby, toMutation } from './apply_changes.js';
 import type { KeyspaceClaim } from './claim.js';
 import { batchKeysMax, requestTimeoutMs } from './limits.js';
+import { startLineage } from './lineage.js';
 import { atSource, type MirrorSource, toSourceError } from './source.js';
+import { verifyLineage } from './verify_lineage.js';
 
 /** Returns the record of a standby whose entries are to be replaced by a copy of the source. */
 export function newCopyRecord({ peer }: MirrorSource): MirrorRecord {
@@ -46,12 +48,18 @@ async function copyEntries(
   try {
     const { revision } = snapshot;
     const cursor = claim.record.cursor || revision;
+    // A snapshot ends with its stores' processes, so pages that can still be read belong to this history.
+    const earlier = claim.record.cursor === 0 ? undefined : await verifyLineage(claim, source);
+    const lineage = await startLineage(await source.openLog(signal), revision, earlier?.isPartial ?? false);
     const checkpoint = (copyFrom: Buffer | undefined): Promise<void> =>
-      claim.commit([], { ...source.describeProgress(cursor, claim.record), consistentAt: revision, copyFrom });
+      claim.commit([], { ...source.describeProgress(cursor, claim.record), consistentAt: revision, copyFrom, lineage });
+    let isLineageStored = earlier === undefined;
     for await (const rows of readPages(snapshot, startKey, signal)) {
       const last = rows.at(-1);
       if (last === undefined) continue;
       const mutations = rows.map(({ key, row }) => toMutation(isOrdered, asBuffer(key), asBuffer(row)));
+      if (!isLineageStored) await checkpoint(startKey);
+      isLineageStored = true;
       await claim.writeUnordered(mutations, revision);
       await checkpoint(keyAfter(last.key));
       progress(rows.length);

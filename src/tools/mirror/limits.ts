@@ -19,6 +19,13 @@ export const cutsMax = 1_024;
 /** Revisions that are further ahead of their shard's time than this do not tell the time of a write. */
 export const revisionLeadMsMax = 50;
 
+/** A check of the lineage compares at least this much of the latest changes, if the source's log has them. */
+export const lineageCheckBytes = 256 * 1024;
+/** Each mark of a lineage is about this many times as far back as the next, so there are at most 27. */
+export const lineageMarkSpacing = 4;
+/** How often a check starts again because a store of the source has reconnected. It then fails. */
+export const lineageChecksMax = 8;
+
 /** The shards with which a standby is created. If the source has more, the standby splits as it grows. */
 export const initialShardsMax = 1_024;
 

@@ -4,9 +4,10 @@ import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
-import { compareClaims, fencedReason, isStandby } from '../../model/mirror_state.js';
+import { compareClaims, describePeer, fencedReason, isStandby } from '../../model/mirror_state.js';
 import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { LogHold } from '../backup/change_log.js';
+import { isDropped } from '../backup/copy_keyspace.js';
 import { pause } from '../backup/pause.js';
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
@@ -16,13 +17,14 @@ import {
   checkHistory,
   checkPair,
   checkPeer,
-  describePeer,
+  droppedSourceRefusal,
   findFinalRole,
   findGap,
   formatTime,
+  isSameKeyspace,
   MirrorRefusal,
 } from './pair_checks.js';
-import { saveReport, toReport } from './report.js';
+import { saveReport, switchoverProblem, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
 import { adopt, findEntries, findStandby, inspect, openStandby, type StandbyOptions } from './standby.js';
 
@@ -38,6 +40,7 @@ import { adopt, findEntries, findStandby, inspect, openStandby, type StandbyOpti
  * standby (mirror.proto), which enforces them (store/mirror/shard_mirror.ts). The mirror takes the claim
  * (claim.ts), copies a snapshot (copy_source.ts), and then applies the change log in transactions that also
  * store the cursor (apply_changes.ts). After any failure it starts again with a new session and a new claim.
+ * Whenever the source's stores may have restarted, it checks that their history is the same (lineage.ts).
  *
  * Known limitations: one transaction is applied at a time, and a new copy replaces the old one in place.
  */
@@ -49,6 +52,7 @@ export interface MirrorOptions extends StandbyOptions, SourceOptions {
   readonly recopy?: boolean | undefined;
   /** Receives the number of entries of each copied page. */
   readonly progress?: ((entries: number) => void) | undefined;
+  readonly findSourceClusterId: () => Promise<number>;
   readonly signal: AbortSignal;
 }
 
@@ -67,21 +71,38 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
  * @throws SkerryError, which is a MirrorRefusal if the keyspaces do not fit
  */
 export async function runMirror(options: MirrorOptions): Promise<void> {
-  await refusePromoted(options);
-  const source = await MirrorSource.open(options);
+  // This needs no source, because after a disaster a supervisor would otherwise restart the mirror forever.
+  const finalRole = findFinalRole((await readStandby(options))?.record, options.name);
+  if (finalRole?.reason === 'PROMOTED') throw finalRole;
+  let source: MirrorSource | undefined;
   try {
+    source = await MirrorSource.open(options);
     await new Mirror(options, source, await openStandby(options, source, options.replicas)).run();
+  } catch (error) {
+    throw isDropped(error) ? ((await refuseDroppedSource(options)) ?? error) : error;
   } finally {
-    source.close();
+    source?.close();
   }
 }
 
-/** This needs no source, because after a disaster a supervisor would otherwise restart the mirror forever. */
-async function refusePromoted({ cluster, name }: MirrorOptions): Promise<void> {
-  const client = await findStandby({ cluster, name });
-  const state = await (client === null ? null : inspect(client).finally(() => client.close()));
-  const finalRole = findFinalRole(state?.record, name);
-  if (finalRole?.reason === 'PROMOTED') throw finalRole;
+async function readStandby(
+  options: MirrorOptions,
+): Promise<{ readonly keyspaceId: number; readonly record: MirrorRecord | undefined } | null> {
+  const client = await findStandby(options);
+  if (client === null) return null;
+  const { record } = await inspect(client).finally(() => client.close());
+  return { keyspaceId: client.keyspaceId, record };
+}
+
+/** Called when a keyspace was not found. Supervisors do not restart a mirror that exits with a refusal. */
+async function refuseDroppedSource(options: MirrorOptions): Promise<MirrorRefusal | null> {
+  const { keyspaceId = 0, record } = (await readStandby(options)) ?? {};
+  if (record === undefined || !isStandby(record) || record.peer?.name !== options.sourceName) return null;
+  // A mistaken --source names a cluster that never had the keyspace.
+  if ((await atSource(options.findSourceClusterId())) !== record.peer.clusterId) return null;
+  const refusal = droppedSourceRefusal(record, options.name);
+  await saveReport(options, toReport(keyspaceId, record, refusal.message));
+  return refusal;
 }
 
 class Mirror {
@@ -186,8 +207,8 @@ class Mirror {
     }
     checkHistory(this.#source);
     const gap = isStandby(record) ? findGap(this.#source, state, name) : null;
-    // A standby that is being copied has nothing to lose.
-    if (gap !== null && !recopy && record?.role === MirrorRole.STANDBY) throw gap;
+    // A standby that is being copied has nothing to lose. After a fork, it may have the only copy of writes.
+    if (gap !== null && (!recopy || gap.reason === 'FORKED') && record?.role === MirrorRole.STANDBY) throw gap;
     return gap !== null;
   }
 
@@ -260,10 +281,12 @@ class Mirror {
     if (extraMs > 0) await pause(this.#options.cluster.runtime, extraMs, claim.signal);
   }
 
-  async #reportProgress({ record }: KeyspaceClaim): Promise<void> {
+  async #reportProgress({ record, client }: KeyspaceClaim): Promise<void> {
     if (record.sequence !== this.#record?.sequence) this.#failures = 0;
     this.#record = record;
-    await this.#report(null);
+    const { record: atPeer } = this.#source.state;
+    const isFrozen = atPeer?.role === MirrorRole.FROZEN && isSameKeyspace(atPeer.peer, client);
+    await this.#report(isFrozen ? switchoverProblem : null);
   }
 
   async #report(problem: string | null, record = this.#record): Promise<void> {

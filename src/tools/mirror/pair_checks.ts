@@ -1,8 +1,9 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/index.js';
-import { incompleteReason, isStandby } from '../../model/mirror_state.js';
-import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { describePeer, incompleteReason, isStandby } from '../../model/mirror_state.js';
+import { type LineageFork, type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { revisionText } from '../../net/wire/row_codec.js';
 import type { MirrorSource } from './source.js';
 
 /** Decides whether two keyspaces may be a source and its standby. A failed check has changed nothing. */
@@ -22,7 +23,9 @@ type RefusalReason =
   | 'COPY_INCOMPLETE'
   | 'HANDED_OVER'
   | 'SWITCHOVER_CANCELLED'
-  | 'SOURCE_READ_ONLY';
+  | 'SOURCE_READ_ONLY'
+  | 'SOURCE_DROPPED'
+  | 'FORKED';
 
 /** A failure that only an administrator can resolve. */
 export class MirrorRefusal extends SkerryError {
@@ -36,16 +39,36 @@ export class MirrorRefusal extends SkerryError {
 
 export const resetRemedy = 'to delete its entries and copy the source again, run `skerry mirror reset`';
 
-export function isSameKeyspace(peer: MirrorPeer | undefined, other: Omit<MirrorPeer, 'name'>): boolean {
-  return peer?.clusterId === other.clusterId && peer.keyspaceId === other.keyspaceId;
-}
+const keepRemedy = 'to keep its entries, run `skerry mirror promote --force`';
 
-export function describePeer(peer: MirrorPeer | undefined): string {
-  return peer === undefined ? 'no keyspace' : `keyspace ${peer.name} of cluster ${peer.clusterId}`;
+export type KeyspaceIdentity = Pick<MirrorPeer, 'clusterId' | 'keyspaceId'>;
+
+export function isSameKeyspace(peer: MirrorPeer | undefined, other: KeyspaceIdentity): boolean {
+  return peer?.clusterId === other.clusterId && peer.keyspaceId === other.keyspaceId;
 }
 
 export function formatTime(timeMs: number): string {
   return new Date(timeMs).toISOString();
+}
+
+export function describeRevision(revision: number): string {
+  return `${formatTime(revision / 1000)} (revision ${revisionText(revision)})`;
+}
+
+export function describeFork({ after, upTo }: LineageFork): string {
+  const start = after === 0 ? '' : `after ${describeRevision(after)} and `;
+  return `their histories part ${start}no later than ${describeRevision(upTo)}`;
+}
+
+export function forkRefusal(fork: LineageFork, name: string): MirrorRefusal {
+  const problem = `standby ${name} has followed another history than its source has now, as after a rollback`;
+  return new MirrorRefusal('FORKED', `${problem}: ${describeFork(fork)}; ${keepRemedy}; ${resetRemedy}`);
+}
+
+export function droppedSourceRefusal({ peer, role }: MirrorRecord, name: string): MirrorRefusal {
+  const problem = `the source of standby ${name}, ${describePeer(peer)}, was dropped`;
+  const remedy = role === MirrorRole.STANDBY ? keepRemedy : 'drop the standby, whose copy is not complete';
+  return new MirrorRefusal('SOURCE_DROPPED', `${problem}: remove this mirror; ${remedy}`);
 }
 
 export function checkHistory({ state, peer: { name } }: MirrorSource): void {
@@ -82,8 +105,7 @@ export function checkPeer(source: MirrorSource, { peer }: MirrorRecord, name: st
   const problem = isRecreated
     ? `the source keyspace ${peer.name} was dropped and created again, and standby ${name} has the old one`
     : `keyspace ${name} is a standby of ${describePeer(peer)}, not of ${describePeer(source.peer)}`;
-  const keep = 'to keep its entries, run `skerry mirror promote --force`';
-  throw new MirrorRefusal('OTHER_SOURCE', `${problem}: ${keep}; ${resetRemedy}`);
+  throw new MirrorRefusal('OTHER_SOURCE', `${problem}: ${keepRemedy}; ${resetRemedy}`);
 }
 
 /** Returns why a standby cannot continue from its cursor, or null if it can. */
@@ -92,6 +114,7 @@ export function findGap(
   { record, hasRecoveredShard }: MirrorState,
   name: string,
 ): MirrorRefusal | null {
+  if (record?.lineage?.fork !== undefined) return forkRefusal(record.lineage.fork, name);
   if (hasRecoveredShard) {
     const problem = `standby ${name} may have lost entries in an unsafe recovery`;
     return new MirrorRefusal('STANDBY_DAMAGED', `${problem}: ${resetRemedy}`);

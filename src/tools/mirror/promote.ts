@@ -1,22 +1,25 @@
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
-import { fencedReason, isStandby, isWritable } from '../../model/mirror_state.js';
+import { describePeer, fencedReason, isStandby, isWritable } from '../../model/mirror_state.js';
 import { type MirrorPeer, MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { promotionAttemptsMax, revisionMarginMs, switchoverRoundMs, switchoverRoundsMax } from './limits.js';
+import { findFork, hasChanges, startLineage } from './lineage.js';
 import {
   checkHistory,
   checkPair,
   checkPeer,
-  describePeer,
+  describeRevision,
   findFinalRole,
   findGap,
+  forkRefusal,
   isSameKeyspace,
+  type KeyspaceIdentity,
   MirrorRefusal,
 } from './pair_checks.js';
-import { saveReport, toReport } from './report.js';
+import { saveReport, switchoverProblem, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
 import { inspect, type StandbyOptions } from './standby.js';
 
@@ -39,20 +42,28 @@ export interface SwitchoverOptions extends StandbyOptions, SourceOptions {
   readonly sourceMeta: StandbyOptions['cluster']['meta'];
 }
 
-/** Promotes a standby without losing a write. Returns its record. @throws SkerryError */
-export async function switchOver(options: SwitchoverOptions): Promise<MirrorRecord> {
+/** The record of a keyspace after a promotion, and what the command did. */
+export interface Promotion extends MirrorRecord {
+  /** `repeated` means that an earlier command had promoted it, and `cancelled` that it was no standby. */
+  readonly outcome: 'switched' | 'forced' | 'repeated' | 'cancelled';
+}
+
+/** Promotes a standby without losing a write. @throws SkerryError */
+export async function switchOver(options: SwitchoverOptions): Promise<Promotion> {
   const source = await MirrorSource.open(options);
   try {
     return await withClaim(
       options,
       (client, state) => checkSwitchover(source, client, state, options.name),
       async (claim) => {
-        const { clusterId, keyspaceId } = claim.client;
-        const standby = { clusterId, keyspaceId, name: options.name };
-        if (claim.record.role === MirrorRole.PROMOTED) await claim.publish({});
+        const standby = claim.client.mirror.toPeer();
+        const wasPromoted = claim.record.role === MirrorRole.PROMOTED;
+        const isRepeated = wasPromoted && isStandby(source.state.record);
+        if (wasPromoted) await claim.publish({});
         else await handOver(claim, source, standby, options);
         await saveReport(options, null);
         await reverse(source, standby, claim, options);
+        return isRepeated ? 'repeated' : 'switched';
       },
     );
   } finally {
@@ -62,21 +73,12 @@ export async function switchOver(options: SwitchoverOptions): Promise<MirrorReco
 
 /**
  * Promotes a standby as it is, without contacting its source. A frozen source becomes an ordinary keyspace
- * again. If it was handed over, that needs `isStandbyLost`. Returns the record. @throws SkerryError
+ * again. If it was handed over, that needs `isStandbyLost`. @throws SkerryError
  */
-export function forcePromotion(options: StandbyOptions, isStandbyLost = false): Promise<MirrorRecord> {
+export function forcePromotion(options: StandbyOptions, isStandbyLost = false): Promise<Promotion> {
   return withClaim(
     options,
-    (_client, { record, isUniform }) => {
-      if (record?.isHandedOver === true && !isStandbyLost) {
-        const problem = `${describePeer(record.peer)} may already accept writes in place of keyspace ${options.name}`;
-        const remedy = `repeat \`skerry mirror promote\` there or, if it is lost, add --confirm ${options.name}`;
-        throw new MirrorRefusal('HANDED_OVER', `${problem}: ${remedy}`);
-      }
-      const isUnfinished = record?.role === MirrorRole.FROZEN || record?.role === MirrorRole.ADOPTING;
-      // An interrupted cancellation leaves frozen shards in a keyspace that is ordinary already.
-      if (!isUnfinished && (isUniform || !isWritable(record))) checkPromotable(record, options.name);
-    },
+    (_client, state) => checkForcedPromotion(state, options.name, isStandbyLost),
     async (claim) => {
       const { role, sourceRevision, sourceTimeMs } = claim.record;
       if (role === MirrorRole.STANDBY) {
@@ -87,16 +89,47 @@ export function forcePromotion(options: StandbyOptions, isStandbyLost = false): 
         await openForWrites(claim, atLeast, { isDamaged: claim.found.hasRecoveredShard });
       } else await claim.publish(role === MirrorRole.PROMOTED ? {} : MirrorRecord.create());
       await saveReport(options, null);
+      return role === MirrorRole.STANDBY ? 'forced' : role === MirrorRole.PROMOTED ? 'repeated' : 'cancelled';
     },
   );
+}
+
+/** Makes the checks of switchOver(), and changes nothing. Returns the standby's state. @throws SkerryError */
+export async function rehearseSwitchover(options: StandbyOptions & SourceOptions): Promise<MirrorState> {
+  const source = await MirrorSource.open(options);
+  let client: KeyspaceClient | undefined;
+  try {
+    client = await options.cluster.connect(options.name);
+    const state = await inspect(client);
+    await checkSwitchover(source, client, state, options.name);
+    const lineage = state.record?.role === MirrorRole.STANDBY ? state.record.lineage : undefined;
+    const fork = lineage === undefined ? null : await findFork(await source.openLog(), lineage);
+    if (fork !== null) throw forkRefusal(fork, options.name);
+    return state;
+  } finally {
+    client?.close();
+    source.close();
+  }
+}
+
+/** @throws MirrorRefusal */
+export function checkForcedPromotion({ record, isUniform }: MirrorState, name: string, isStandbyLost: boolean): void {
+  if (record?.isHandedOver === true && !isStandbyLost) {
+    const problem = `${describePeer(record.peer)} may already accept writes in place of keyspace ${name}`;
+    const remedy = `repeat \`skerry mirror promote\` there or, if it is lost, add --confirm ${name}`;
+    throw new MirrorRefusal('HANDED_OVER', `${problem}: ${remedy}`);
+  }
+  const isUnfinished = record?.role === MirrorRole.FROZEN || record?.role === MirrorRole.ADOPTING;
+  // An interrupted cancellation leaves frozen shards in a keyspace that is ordinary already.
+  if (!isUnfinished && (isUniform || !isWritable(record))) checkPromotable(record, name);
 }
 
 /** `check` also runs before the claim is taken, so that a mistaken command does not interrupt the mirror. */
 async function withClaim(
   { cluster, name }: StandbyOptions,
   check: (client: KeyspaceClient, state: MirrorState) => Promise<void> | void,
-  run: (claim: KeyspaceClaim) => Promise<void>,
-): Promise<MirrorRecord> {
+  run: (claim: KeyspaceClaim) => Promise<Promotion['outcome']>,
+): Promise<Promotion> {
   for (let attempt = 1; ; attempt++) {
     const client = await cluster.connect(name);
     let claim: KeyspaceClaim | undefined;
@@ -105,9 +138,9 @@ async function withClaim(
       await check(client, state);
       claim = await KeyspaceClaim.take(client, state);
       await check(client, claim.found);
-      await run(claim);
+      const outcome = await run(claim);
       await claim.release();
-      return claim.record;
+      return { ...claim.record, outcome };
     } catch (error) {
       const isFenced = hasReason(error, fencedReason) || hasReason(claim?.signal.reason, fencedReason);
       if (!isFenced || attempt === promotionAttemptsMax) throw error;
@@ -136,9 +169,8 @@ async function checkSwitchover(
 ): Promise<void> {
   const { record: sourceRecord } = await source.refresh();
   const { record } = state;
-  // After a complete switchover the source is this keyspace's standby, and the command has nothing to do.
-  const isRepeated = record?.role === MirrorRole.PROMOTED && isSameKeyspace(record.peer, source.peer);
-  if (isRepeated) return;
+  if (record?.role === MirrorRole.PROMOTED && isSameKeyspace(record.peer, source.peer))
+    return checkRepetition(source, client, record, name);
   checkPair(source, client);
   checkPromotable(record, name);
   checkPeer(source, record, name);
@@ -148,7 +180,31 @@ async function checkSwitchover(
   checkFreezable(sourceRecord, client);
 }
 
-function checkFreezable(record: MirrorRecord | undefined, standby: Omit<MirrorPeer, 'name'>): void {
+/** A promoted keyspace takes no further changes, so its old source must not have had any since. */
+async function checkRepetition(
+  source: MirrorSource,
+  promoted: KeyspaceClient,
+  { isLossless, cursor, lineage }: MirrorRecord,
+  name: string,
+): Promise<void> {
+  const log = await source.openLog();
+  const { record, revision } = source.state;
+  const isPeer = isSameKeyspace(record?.peer, promoted);
+  if (isPeer && isStandby(record)) return;
+  const isHandedOver = isPeer && isLossless && record?.isHandedOver === true;
+  if (isHandedOver && !(await hasChanges(log, cursor, revision))) {
+    if (lineage === undefined || (await findFork(log, lineage)) === null) return;
+  }
+  const other = describePeer(source.peer);
+  const problem = isWritable(record)
+    ? `keyspace ${name} and ${other} both accept writes`
+    : `keyspace ${name} was already promoted, and ${other} has not followed it`;
+  const fork = `keyspace ${name} has none of the other's writes after ${describeRevision(cursor)}`;
+  const remedy = 'save the writes of the one that you give up, and run `skerry mirror reset` on it';
+  throw new MirrorRefusal('FORKED', `${problem}: ${fork}; ${remedy}`);
+}
+
+function checkFreezable(record: MirrorRecord | undefined, standby: KeyspaceIdentity): void {
   if (isWritable(record) || (record?.role === MirrorRole.FROZEN && isSameKeyspace(record.peer, standby))) return;
   const role = isStandby(record) ? 'is itself a standby of' : 'is being switched over to';
   const problem = `the source ${role} ${describePeer(record?.peer)}`;
@@ -159,7 +215,7 @@ async function handOver(
   claim: KeyspaceClaim,
   source: MirrorSource,
   standby: MirrorPeer,
-  { log }: StandbyOptions,
+  options: StandbyOptions,
 ): Promise<void> {
   const { runtime } = claim.client;
   // What can fail for lack of a grant or a cluster version comes before the source is frozen.
@@ -173,11 +229,16 @@ async function handOver(
       await applyChanges(claim, source, await source.cut(claim.signal));
       if (runtime.nowMs() - startMs < switchoverRoundMs) break;
     }
-    log('stopping writes at the source; if this command is interrupted, run it again');
+    await saveReport(options, toReport(standby.keyspaceId, claim.record, switchoverProblem));
+    options.log('stopping writes at the source; if this command is interrupted, run it again');
+    const connections = source.client.mirror.connectionsOpened;
     await atSource(sourceClaim.publish({ ...MirrorRecord.create(), role: MirrorRole.FROZEN, peer: standby }));
-    const lastRevision = await source.cut(claim.signal);
+    let lastRevision = await source.cut(claim.signal);
     await applyChanges(claim, source, lastRevision);
     await markHandedOver(sourceClaim);
+    // A source that went back to an older copy meanwhile was not frozen until it got the mark.
+    if (source.client.mirror.connectionsOpened !== connections)
+      await applyChanges(claim, source, (lastRevision = await source.cut(claim.signal)));
     await openForWrites(claim, lastRevision, { isLossless: true });
   } finally {
     sourceClaim.end();
@@ -212,7 +273,7 @@ async function reverse(
   promoted: KeyspaceClaim,
   { sourceMeta, sourceName, log }: SwitchoverOptions,
 ): Promise<void> {
-  const { isLossless, promotedAt, completeAtMs, retainMs } = promoted.record;
+  const { isLossless, promotedAt, completeAtMs, retainMs, lineage } = promoted.record;
   const isUnfinished = ({ record, isUniform }: MirrorState): boolean =>
     isSameKeyspace(record?.peer, standby) && (record?.role === MirrorRole.FROZEN || (isStandby(record) && !isUniform));
   if (!isLossless || !isUnfinished(await source.refresh())) return;
@@ -220,13 +281,16 @@ async function reverse(
   try {
     if (!isUnfinished(claim.found)) return;
     // A repeated command may get here long after the promotion.
-    const { revision, timeMs } = await inspect(promoted.client);
+    const successor = await MirrorSource.of(promoted.client);
+    const changes = await successor.openLog(promoted.signal);
+    const { revision, timeMs } = successor.state;
     const position = {
       cursor: promotedAt,
       completeAtMs,
       sourceRevision: Math.max(promotedAt, revision),
       sourceTimeMs: Math.max(Math.ceil(promotedAt / 1000), timeMs),
       isHandedOver: false,
+      lineage: await startLineage(changes, promotedAt, lineage?.isPartial ?? true),
     };
     const isFrozen = claim.record.role === MirrorRole.FROZEN;
     await atSource(claim.publish(isFrozen ? { ...position, role: MirrorRole.STANDBY, retainMs } : {}));

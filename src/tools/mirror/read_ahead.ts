@@ -70,6 +70,6 @@ class ReadAheadBuffer {
   }
 }
 
-function changeBytes(change: LoggedChange): number {
+export function changeBytes(change: LoggedChange): number {
   return changeOverheadBytes + change.key.length + (change.type === 'set' ? change.row.length : 0);
 }

@@ -12,6 +12,10 @@ interface ReportOptions {
   readonly log: (text: string) => void;
 }
 
+/** The standby's cluster cannot see the frozen source, so the promotion and the mirror report it. */
+export const switchoverProblem =
+  'a switchover has not finished, and the source may reject writes: repeat `skerry mirror promote`';
+
 export function toReport(keyspaceId: number, record: MirrorRecord, problem: string | null = null): MirrorReport {
   return { keyspaceId, completeAtMs: record.role === MirrorRole.STANDBY ? record.completeAtMs : null, problem };
 }

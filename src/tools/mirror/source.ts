@@ -1,9 +1,11 @@
 import { errorMessage } from '../../base/thrown.js';
-import type { MirrorState } from '../../client/core/history/mirror_access.js';
+import { firstShard, type MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type LogBatch, SkerryError } from '../../client/index.js';
-import type { MirrorPeer, MirrorRecord } from '../../net/gen/skerry/v1/mirror.js';
+import { isWritable } from '../../model/mirror_state.js';
+import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { cutsMax, requestTimeoutMs, revisionLeadMsMax } from './limits.js';
+import type { SourceLog } from './lineage.js';
 import { readAhead } from './read_ahead.js';
 
 export interface SourceOptions {
@@ -26,22 +28,25 @@ export class MirrorSource {
   #state: MirrorState;
   #inspectedAtMs: number;
   readonly #cuts: TimedRevision[] = [];
+  /** The last period in which the source was seen writable. Only then do its revisions tell a time. */
+  #writable = { fromRevision: 0, untilMs: 0 };
+  #isCheckingRole = false;
 
-  private constructor(client: KeyspaceClient, name: string, state: MirrorState) {
+  private constructor(client: KeyspaceClient, state: MirrorState) {
     this.client = client;
-    this.peer = { clusterId: client.clusterId, keyspaceId: client.keyspaceId, name };
+    this.peer = client.mirror.toPeer();
     this.#state = state;
     this.#inspectedAtMs = client.runtime.nowMs();
   }
 
-  static async open({ sourceName, connectSource }: SourceOptions): Promise<MirrorSource> {
+  static async of(client: KeyspaceClient): Promise<MirrorSource> {
+    return new MirrorSource(client, await client.mirror.inspect({ timeoutMs: requestTimeoutMs }));
+  }
+
+  static async open({ connectSource }: SourceOptions): Promise<MirrorSource> {
     const client = await atSource(connectSource());
     try {
-      return new MirrorSource(
-        client,
-        sourceName,
-        await atSource(client.mirror.inspect({ timeoutMs: requestTimeoutMs })),
-      );
+      return await atSource(MirrorSource.of(client));
     } catch (error) {
       client.close();
       throw error;
@@ -58,7 +63,15 @@ export class MirrorSource {
     const startMs = runtime.nowMs();
     this.#state = await atSource(mirror.inspect({ timeoutMs: requestTimeoutMs, signal }));
     this.#inspectedAtMs = startMs;
+    this.#noteRole(this.#state);
     return this.#state;
+  }
+
+  /** Refreshes the state, and returns the change log as it is now. */
+  async openLog(signal: AbortSignal = new AbortController().signal): Promise<SourceLog> {
+    const { availableAfter, revision } = await this.refresh(signal);
+    // Without a history, the next attempt to read changes reports that.
+    return { availableAfter: availableAfter ?? revision, read: (after, upTo) => this.changes(after, upTo, signal) };
   }
 
   /** Closes a revision that covers every acknowledged write, and returns it. */
@@ -66,7 +79,7 @@ export class MirrorSource {
     const state = await this.refresh(signal);
     const revision = Math.max(state.revision, state.timeMs * 1000);
     await atSource(this.client.mirror.close(revision, { timeoutMs: requestTimeoutMs, signal }));
-    if (this.#cuts.push({ revision, timeMs: state.timeMs }) > cutsMax) this.#cuts.shift();
+    if (this.#cuts.push({ revision, timeMs: findCompleteTime(state) }) > cutsMax) this.#cuts.shift();
     return revision;
   }
 
@@ -74,7 +87,12 @@ export class MirrorSource {
     // Without an end, the mirror's heartbeat detects that the source is unavailable.
     const timeoutMs = upTo === undefined ? undefined : requestTimeoutMs;
     try {
-      yield* readAhead((stop) => this.client.history.changes({ after, upTo }, { signal: stop, timeoutMs }), signal);
+      const open = (stop: AbortSignal): AsyncIterable<LogBatch> =>
+        this.client.history.changes({ after, upTo }, { signal: stop, timeoutMs });
+      for await (const batch of readAhead(open, signal)) {
+        if (upTo === undefined && batch.changes.length > 0) this.#checkRole(signal);
+        yield batch;
+      }
     } catch (error) {
       throw toSourceError(error);
     }
@@ -84,7 +102,8 @@ export class MirrorSource {
   describeProgress(cursor: number, before: MirrorRecord): Partial<MirrorRecord> {
     const { revision, timeMs, revisionLeadMs, retainMs } = this.#state;
     // After a wrong time, revisions stay in the future, and only the cuts say when one was current.
-    const revisionMs = revisionLeadMs > revisionLeadMsMax ? 0 : Math.floor(cursor / 1000);
+    const tellsTime = revisionLeadMs <= revisionLeadMsMax && cursor >= this.#writable.fromRevision;
+    const revisionMs = tellsTime ? Math.min(Math.floor(cursor / 1000), this.#writable.untilMs) : 0;
     const cutMs = this.#cuts.findLast((cut) => cut.revision <= cursor)?.timeMs ?? 0;
     return {
       cursor,
@@ -98,6 +117,39 @@ export class MirrorSource {
   close(): void {
     this.client.close();
   }
+
+  /**
+   * Keeps the reported lag of a busy source below the heartbeat interval. One shard is enough, because a
+   * switchover freezes all of them before another keyspace accepts writes.
+   */
+  #checkRole(signal: AbortSignal): void {
+    if (this.#isCheckingRole || !isWritable(this.#state.record)) return;
+    this.#isCheckingRole = true;
+    this.client.mirror
+      .inspect({ timeoutMs: requestTimeoutMs, signal }, firstShard)
+      // The heartbeat makes the same request, and reports its failure.
+      .then(
+        (state) => this.#noteRole(state),
+        () => undefined,
+      )
+      .finally(() => (this.#isCheckingRole = false));
+  }
+
+  #noteRole({ record, recordAgeMs, timeMs }: MirrorState): void {
+    if (!isWritable(record)) return;
+    const fromRevision = record === undefined ? 0 : Math.max(record.promotedAt, (timeMs - recordAgeMs) * 1000);
+    this.#writable = { fromRevision, untilMs: timeMs };
+  }
+}
+
+/**
+ * Returns the time before which the source has every acknowledged write. If it is read-only, those writes go
+ * to another keyspace, and a standby of it cannot be more complete than it is itself.
+ */
+function findCompleteTime({ record, recordAgeMs, timeMs }: MirrorState): number {
+  if (record === undefined || isWritable(record)) return timeMs;
+  if (record.role === MirrorRole.FROZEN) return record.isHandedOver ? timeMs - recordAgeMs : timeMs;
+  return record.role === MirrorRole.STANDBY ? record.completeAtMs : 0;
 }
 
 /** Makes a failure say that it comes from the source, because both clusters have the same errors. */

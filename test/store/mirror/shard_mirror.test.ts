@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { mirrorVersion } from '../../../src/model/cluster_version.js';
+import { mirrorLineageVersion, mirrorVersion } from '../../../src/model/cluster_version.js';
 import { AdminCommand, TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
 import { type MirrorClaim, MirrorRecord, MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
@@ -122,4 +122,20 @@ t.test("before its cluster version, a mirror's mark is ignored as earlier releas
   assertMatch(t, await driver.entry(marked), [{ kind: 'mirrored', reason: 'fenced' }]);
   driver.clusterVersion = mirrorVersion - 1;
   assertMatch(t, await driver.entry(marked), [{ kind: 'written' }]);
+});
+
+t.test('a shard stores the lineage and the address only once every replica knows those fields', async (t) => {
+  const added = { lineage: { upTo: 1, marks: [], isPartial: false }, peer: { placement: 'a:1' } };
+  for (const version of [mirrorVersion, mirrorLineageVersion]) {
+    const driver = new MachineDriver(new MemoryEngine());
+    driver.clusterVersion = version;
+    const recordAt = (sequence: number): MirrorRecord =>
+      MirrorRecord.create({ ...recordOf(first, sequence), ...added });
+    const mirror = encodeGenerated(MirrorRecord, recordAt(2));
+    for (const entry of [command(first, recordAt(1)), write([], { sessionId: first.sessionId, sequence: 1, mirror })]) {
+      await driver.entry(entry);
+      const { lineage, peer } = must(driver.machine.state.mirror?.record, 'a record');
+      t.strictSame([lineage?.upTo, peer?.placement], version === mirrorVersion ? [undefined, ''] : [1, 'a:1']);
+    }
+  }
 });

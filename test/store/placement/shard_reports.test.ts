@@ -26,6 +26,7 @@ class LedShards {
       shardId,
       replicaId: 1,
       phase: 'normal',
+      state: { mirror: null },
       shard: { shardId, epoch: { confVer: 2, version: this.version } },
       readCount: 0,
       writeCount: 0,

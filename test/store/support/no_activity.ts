@@ -3,7 +3,7 @@ export const noActivity = {
   activity: { take: () => undefined, resend: () => undefined },
   audit: {
     hasUnsent: false,
-    take: () => [],
+    take: () => ({ records: [], roleChanges: [] }),
     acknowledge: () => undefined,
     resend: () => undefined,
     stop: () => undefined,

@@ -79,10 +79,20 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   );
   assertMatch(t, await run(atSource, 'kv set second 2'), { code: 0 });
   await arrives('second');
+  await run(atSource, 'role set app read:orders');
+  await run(atSource, 'user set app app');
+  const { token } = await source.cluster.withAdmin((admin) => admin.createToken('app'));
+  const admins = { ...atStandby, ...asSource(atSource) };
+  assertMatch(t, await run(admins, 'mirror promote --dry-run'), { code: 0, stdout: /MISSING +user app is missing/ });
+  assertMatch(t, await run(mirrorUser, 'mirror promote --dry-run'), { code: 0, stdout: /MISSING +unknown/ });
+  assertMatch(t, await run(admins, 'mirror copy-settings'), { code: 0, stdout: /fixed: user app is missing/ });
+  assertMatch(t, await run({ ...atStandby, SKERRY_TOKEN: token }, 'kv get second'), { code: 0 });
+  for (const line of ['keyspace list', 'cluster status'])
+    assertMatch(t, await run(atStandby, line), { stdout: /standby of keyspace orders of cluster \d+, lag/ }, line);
   const promoted = await run({ ...atStandby, ...asSource(atSource) }, 'mirror promote --output json');
-  assertMatch(t, JSON.parse(promoted.stdout), { role: 'promoted', lossless: true });
+  assertMatch(t, JSON.parse(promoted.stdout), { role: 'promoted', lossless: true, lineage: 'verified' });
   assertMatch(t, await second.exit, { code: 0, stderr: /was promoted/ });
   assertMatch(t, await run(atStandby, 'kv set own 1'), { code: 0 });
-  assertMatch(t, await run(atSource, 'kv set late 1'), { code: 6 });
+  assertMatch(t, await run(atSource, 'kv set late 1'), { code: 6, stderr: /keyspace orders of cluster \d+ at / });
   assertMatch(t, await start().exit, { code: 6, stderr: /remove this mirror/ }, 'systemd does not restart it');
 });

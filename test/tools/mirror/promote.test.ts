@@ -10,7 +10,7 @@ import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js
 import { inspect, resetStandby } from '../../../src/tools/mirror/standby.js';
 import { eventually, reasonOf } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
-import { logged, Pair, startSites, type Tamper, withReason } from './support/mirror_rig.js';
+import { killAt, logged, Pair, startSites, type Tamper, withReason } from './support/mirror_rig.js';
 import { furtherTest } from '../../support/rounds.js';
 
 const sites = await startSites(t);
@@ -31,19 +31,6 @@ async function writableShards({ raw }: Kv): Promise<number> {
     }
   }
   return count;
-}
-
-/** Kills the caller at its nth command to either cluster, after that has reached only the first shard. */
-function killAt(nth: number): Tamper {
-  let commands = 0;
-  return ({ mirror }) => {
-    const command = mirror.command.bind(mirror);
-    mirror.command = async (change, options, span) => {
-      if (span !== undefined || ++commands < nth) return command(change, options, span);
-      await command(change, options, { startKey: Buffer.alloc(0), endKey: Buffer.from('b') });
-      throw new Error('killed');
-    };
-  };
 }
 
 t.test('a switchover under load loses no write, and failing back needs no copy', async (t) => {
@@ -253,7 +240,7 @@ furtherTest(
 
     await assertRejects(t, pair.start().ended, withReason('PROMOTED'), 'also while the source is down');
     await lost.cluster.stores[0]?.start();
-    assertMatch(t, await switchOver(pair.options()), { isLossless: false }, 'a later switchover changes nothing');
+    await assertRejects(t, switchOver(pair.options()), withReason('FORKED'), 'both accept writes');
     const back = pair.reversed;
     await assertRejects(t, back.start().ended, withReason('NOT_EMPTY'), 'the old source has diverged');
     await resetStandby(back.options(), () => undefined);

@@ -1,7 +1,9 @@
 import t from 'tap';
 import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
-import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
-import { resetStandby } from '../../../src/tools/mirror/standby.js';
+import { KeyspaceClaim } from '../../../src/tools/mirror/claim.js';
+import { forcePromotion, rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';
+import { inspect, resetStandby } from '../../../src/tools/mirror/standby.js';
+import { classifyLineage, describePromotion } from '../../../src/tools/mirror/statements.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { logged, Pair, retainMs, startSites, type Tamper, withReason } from './support/mirror_rig.js';
 
@@ -83,8 +85,11 @@ t.test('the standby outlives a source that is dropped and created again', async 
   const mirror = pair.start({ recopy: true });
   await pair.caughtUp();
   await source.saved.admin.dropKeyspace(pair.name);
+  await assertRejects(t, mirror.ended, withReason('SOURCE_DROPPED'));
+  await assertRejects(t, pair.start().ended, withReason('SOURCE_DROPPED'), 'a supervisor does not restart it');
+  const elsewhere = pair.start({ findSourceClusterId: () => Promise.resolve(1) });
+  await assertRejects(t, elsewhere.ended, { code: 'KEYSPACE_NOT_FOUND' }, 'another cluster proves no drop');
   await Pair.create(t, sites, {}, pair.name);
-  await assertRejects(t, mirror.ended, { code: 'KEYSPACE_NOT_FOUND', message: /^at the source: / });
   const { warnings } = await standby.saved.admin.clusterStatus();
   t.ok(warnings.some(({ problem }) => problem.includes(`${pair.name} does not follow its source`)));
   const recreated = { message: /was dropped and created again/, ...withReason('OTHER_SOURCE') };
@@ -129,4 +134,38 @@ t.test('a cursor that the history no longer reaches is reported, and copied agai
   await pair.caughtUp();
   t.strictSame(await pair.entries(standby), await pair.entries(source));
   await mirror.stop();
+});
+
+t.test('a standby without a lineage continues, and its switchover claims no proof', async (t) => {
+  const pair = await Pair.create(t, sites);
+  const { raw } = await pair.connect(source);
+  await raw.set('a', 'v');
+  await pair.sync();
+  t.equal(classifyLineage((await pair.state()).record), 'verified');
+  await pair.with(standby, async (client) => {
+    const claim = await KeyspaceClaim.take(client, await inspect(client));
+    await claim.publish({ lineage: undefined });
+    await claim.release();
+  });
+  await raw.set('z', 'v');
+  await pair.sync();
+  const before = await pair.state();
+  assertMatch(t, await rehearseSwitchover(pair.options()), { claim: before.claim }, 'a dry run takes no claim');
+  const text = describePromotion(await switchOver(pair.options()), pair.name).join('\n');
+  t.match(text, /unknown whether the source ever went back/);
+  t.notMatch(text, /no write was lost/);
+  t.strictSame(await pair.entries(standby), ['a=v 0 0', 'z=v 0 0']);
+});
+
+t.test('a log that was split is no fork', async (t) => {
+  const pair = await Pair.create(t, sites, {});
+  const { raw } = await pair.connect(source);
+  await raw.write({ mutations: ['a', 'n', 'z'].map((key) => ({ type: 'set', key, value: 'v' })) });
+  await pair.sync();
+  await raw.deleteRange({ start: 'b', end: 'y' });
+  await pair.sync();
+  const shardId = await pair.with(source, (client) => Promise.resolve(client.shardOf(Buffer.from('m'))));
+  await source.saved.admin.splitShard({ shardId, splitKey: 'm', wait: true });
+  await pair.sync();
+  t.equal(classifyLineage(await switchOver(pair.options())), 'verified');
 });

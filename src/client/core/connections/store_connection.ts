@@ -29,6 +29,8 @@ interface StoreTarget {
   readonly clusterId: number;
   readonly storeId: number;
   readonly address: string;
+  /** Called each time the connection has been established. */
+  readonly opened?: () => void;
   /**
    * The client's access token. It is undefined if the client is anonymous or authenticates by certificate.
    */
@@ -50,6 +52,7 @@ export class StoreConnection {
   readonly address: string;
   readonly stats = { frames: 0, operations: 0, bytes: 0 };
   readonly #clusterId: number;
+  readonly #opened: (() => void) | undefined;
   readonly #token: string | null;
   readonly #runtime: Runtime;
   readonly #router: Router;
@@ -69,6 +72,7 @@ export class StoreConnection {
     this.storeId = target.storeId;
     this.address = target.address;
     this.#clusterId = target.clusterId;
+    this.#opened = target.opened;
     this.#token = target.token ?? null;
     this.#runtime = runtime;
     this.#router = router;
@@ -192,6 +196,7 @@ export class StoreConnection {
     });
     this.#stream = stream;
     this.#state = 'open';
+    this.#opened?.();
     // The token goes in a separate frame, because a store accepts only small frames before authentication.
     this.#writable =
       this.#token === null || stream.write(encodeBatchRequest(this.#clusterId, this.storeId, [], this.#token));

@@ -20,6 +20,8 @@ interface PoolOptions {
 
 /** The connections to stores. They are opened on demand, at the latest addresses that placement reported. */
 export class StorePool {
+  /** How often a connection to a store has been established. */
+  connectionsOpened = 0;
   readonly #clusterId: number;
   readonly #token: string | undefined;
   readonly #runtime: Runtime;
@@ -98,7 +100,8 @@ export class StorePool {
     if (known !== undefined) return known;
     const address = this.#addresses.get(storeId);
     if (address === undefined) return null;
-    const target = { clusterId: this.#clusterId, storeId, address, token: this.#token };
+    const opened = (): void => void this.connectionsOpened++;
+    const target = { clusterId: this.#clusterId, storeId, address, token: this.#token, opened };
     const connection = new StoreConnection(target, this.#dial(address), this.#runtime, this.#router);
     this.#connections.set(storeId, connection);
     return connection;

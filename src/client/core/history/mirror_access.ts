@@ -8,7 +8,12 @@ import {
   readOnlyReason,
 } from '../../../model/mirror_state.js';
 import type { HistoryResult } from '../../../net/gen/skerry/v1/history.js';
-import { type MirrorClaim, type MirrorCommand, MirrorRecord } from '../../../net/gen/skerry/v1/mirror.js';
+import {
+  type MirrorClaim,
+  type MirrorCommand,
+  type MirrorPeer,
+  MirrorRecord,
+} from '../../../net/gen/skerry/v1/mirror.js';
 import { encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { anyRevision, type Mutation } from '../../../net/wire/kv_codec.js';
 import { SkerryError } from '../../errors.js';
@@ -53,6 +58,8 @@ export interface MirrorWrite {
   readonly record?: MirrorRecord;
 }
 
+export const firstShard: KeySpan = { startKey: noKey, endKey: Buffer.of(0) };
+
 /** Marks a write of a mirror that carries no record. */
 const noRecord = noKey;
 /** A write needs a key. This check routes one without mutations, and always passes. */
@@ -76,12 +83,23 @@ export class MirrorAccess {
     throw new SkerryError('PLACEMENT_UNAVAILABLE', 'placement has not opened a session yet', { retryable: true });
   }
 
+  /** How often the client has connected to a store. It grows before a restarted store can respond. */
+  get connectionsOpened(): number {
+    return this.#binding.core.connectionsOpened;
+  }
+
+  /** This keyspace, as the record of the other side names it. */
+  toPeer(): MirrorPeer {
+    const { clusterId, keyspace, address } = this.#binding.core;
+    return { clusterId, keyspaceId: keyspace.keyspaceId, name: keyspace.name, placement: address };
+  }
+
   encodeKey(userKey: Buffer): Buffer {
     return this.#binding.core.encodedKey(userKey);
   }
 
-  async inspect(options: OperationOptions): Promise<MirrorState> {
-    return combine(await this.#callShards({ $case: 'status', value: false }, options));
+  async inspect(options: OperationOptions, span?: KeySpan): Promise<MirrorState> {
+    return combine(await this.#callShards({ $case: 'status', value: false }, options, span));
   }
 
   /** Resolves when every change up to the revision has been applied, and all later ones are above it. */

@@ -2,7 +2,8 @@ import type { Command } from 'commander';
 import type { GetClusterStatusResponse } from '../../../net/gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { exitCodes } from '../command_errors.js';
-import { describePartitioning, keyspaceView } from './keyspace_command.js';
+import { describePartitioning, keyspaceViews } from './keyspace_command.js';
+import { describeMirror } from './mirror_view.js';
 import { type Column, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_command.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
@@ -49,7 +50,7 @@ export function clusterView(status: GetClusterStatusResponse) {
     placementLeader: status.leaderId,
     placementMembers: status.members.map(({ memberId, address }) => ({ memberId, address })),
     stores: status.stores.map(storeView),
-    keyspaces: status.keyspaces.map(keyspaceView),
+    keyspaces: keyspaceViews(status),
     shards: status.shards,
     shardsWithoutLeader: status.shardsWithoutLeader,
     shardsUnderReplicated: status.shardsUnderReplicated,
@@ -94,6 +95,7 @@ export function clusterText(view: ClusterReport): string {
     `version    ${versionSummary(view.clusterVersion)}`,
     `placement  ${members.join(', ')}`,
     `keyspaces  ${keyspaces.length === 0 ? 'none' : keyspaces.join(', ')}`,
+    ...view.keyspaces.flatMap((k) => (k.mirror === null ? [] : [`mirror     ${k.name}: ${describeMirror(k.mirror)}`])),
     `shards     ${view.shards}, ${view.shardsWithoutLeader} without a leader, ` +
       `${view.shardsUnderReplicated} under-replicated`,
     `operators  ${view.operatorsRunning} running`,

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { Command } from 'commander';
-import type { PlacementPolicy } from '../../../net/gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse, PlacementPolicy } from '../../../net/gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../../net/gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
@@ -8,8 +8,9 @@ import { parseKeyArgument } from '../key_arguments.js';
 import { type Column, message, enumName, print, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
 import { limitsCommand } from './limits_command.js';
+import { describeMirror, mirrorView } from './mirror_view.js';
 
-export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
+function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   return {
     ...keyspace,
     partitioning: enumName(Partitioning, keyspace.partitioning),
@@ -21,6 +22,10 @@ export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
 /** JSON keeps the released word `range`. */
 export function describePartitioning(partitioning: string): string {
   return partitioning === 'range' ? 'ordered' : partitioning;
+}
+
+export function keyspaceViews({ keyspaces, mirrors }: Pick<GetClusterStatusResponse, 'keyspaces' | 'mirrors'>) {
+  return keyspaces.map((keyspace) => ({ ...keyspaceView(keyspace), mirror: mirrorView(mirrors, keyspace.keyspaceId) }));
 }
 
 const columns: readonly Column<ReturnType<typeof keyspaceView>>[] = [
@@ -82,7 +87,14 @@ export function keyspaceCommand(): Command {
     });
   const list = adminCommand('list')
     .description('list keyspaces')
-    .run(async (admin) => printRows((await admin.listKeyspaces()).map(keyspaceView), columns));
+    .run(async (admin) => {
+      const rows = keyspaceViews(await admin.clusterStatus());
+      const mirror: Column<(typeof rows)[number]> = {
+        title: 'MIRROR',
+        value: (k) => (k.mirror === null ? '-' : describeMirror(k.mirror)),
+      };
+      await printRows(rows, rows.some((k) => k.mirror !== null) ? [...columns, mirror] : columns);
+    });
   const drop = new Command('drop')
     .description('permanently delete a keyspace and all of its keys')
     .argument('<name>')

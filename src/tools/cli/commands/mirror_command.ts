@@ -1,16 +1,24 @@
 import { Command, Option } from 'commander';
 import type { MirrorState } from '../../../client/core/history/mirror_access.js';
 import { KeyspaceClient } from '../../../client/core/keyspace_client.js';
-import { type ConnectOptions, MetaClient } from '../../../client/index.js';
-import { isStandby } from '../../../model/mirror_state.js';
+import { AdminClient, type ConnectOptions, MetaClient, SkerryError } from '../../../client/index.js';
+import { describePeer, isStandby } from '../../../model/mirror_state.js';
 import { type MirrorRecord, MirrorRole } from '../../../net/gen/skerry/v1/mirror.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
+import { compareSettings, type Difference } from '../../mirror/copy_settings.js';
 import { takeoverMs } from '../../mirror/limits.js';
 import { runMirror } from '../../mirror/mirror.js';
-import { describePeer, formatTime } from '../../mirror/pair_checks.js';
-import { forcePromotion, switchOver } from '../../mirror/promote.js';
+import { formatTime } from '../../mirror/pair_checks.js';
+import {
+  checkForcedPromotion,
+  forcePromotion,
+  type Promotion,
+  rehearseSwitchover,
+  switchOver,
+} from '../../mirror/promote.js';
 import { atSource, type SourceOptions } from '../../mirror/source.js';
 import { inspect, resetStandby, type StandbyOptions } from '../../mirror/standby.js';
+import { classifyLineage, describeLoss, describePromotion, listStatusNotes } from '../../mirror/statements.js';
 import {
   commonOptions,
   connectionOptions,
@@ -20,7 +28,7 @@ import {
   withCluster,
 } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { type Column, enumName, message, printOne, ProgressBar } from '../output.js';
+import { type Column, enumName, message, print, printOne, ProgressBar } from '../output.js';
 import { onStopSignal } from '../stop_signals.js';
 
 /** The commands of `skerry mirror`. The common options name the standby's cluster. */
@@ -85,6 +93,11 @@ function toSourceOptions({ keyspace, sourceKeyspace = '' }: MirrorFlags, connect
   };
 }
 
+async function withSourceAdmin<T>(connection: ConnectOptions, use: (admin: AdminClient) => Promise<T>): Promise<T> {
+  const admin = await atSource(AdminClient.connect(connection));
+  return use(admin).finally(() => admin.close());
+}
+
 function withStandby<T>(
   flags: MirrorFlags,
   command: Command,
@@ -103,6 +116,7 @@ function recordView(keyspace: string, record: MirrorRecord | undefined) {
     completeUpTo: complete === undefined ? null : formatTime(complete.completeAtMs),
     sourceRevision: complete === undefined ? null : revisionText(complete.cursor),
     lossless: role === MirrorRole.PROMOTED ? record?.isLossless === true : null,
+    lineage: classifyLineage(record),
   };
 }
 
@@ -130,6 +144,7 @@ const statusColumns: readonly Column<ReturnType<typeof statusView>>[] = [
   ...recordColumns,
   { title: 'LAG', value: (s) => (s.lagMs === null ? '-' : `${(s.lagMs / 1000).toFixed(1)} s`) },
   { title: 'MIRROR RUNNING', value: (s) => yesNo(s.mirrorRunning) },
+  { title: 'LINEAGE', value: (s) => s.lineage ?? '-' },
 ];
 
 function runCommand(): Command {
@@ -139,7 +154,9 @@ function runCommand(): Command {
     .option('--recopy', "copy again if the source's history no longer reaches the standby's cursor")
     .action(
       async (flags: MirrorFlags & { readonly replicas?: number; readonly recopy?: boolean }, command: Command) => {
-        const source = toSourceOptions(flags, sourceConnection(flags, command));
+        const connection = sourceConnection(flags, command);
+        const findSourceClusterId = () => withSourceAdmin(connection, ({ clusterId }) => Promise.resolve(clusterId));
+        const source = { ...toSourceOptions(flags, connection), findSourceClusterId };
         const stopping = new AbortController();
         // A second signal ends the process immediately.
         const removeHandlers = onStopSignal(() => {
@@ -169,21 +186,88 @@ function statusCommand(): Command {
       withStandby(flags, command, async ({ cluster, name }) => {
         const client = await cluster.connect(name);
         const state = await inspect(client).finally(() => client.close());
-        const view = statusView(name, state);
-        await printOne(view, statusColumns);
-        if (view.role === 'copying') message('the standby cannot be read or promoted until its copy is complete');
-        if (view.role === 'frozen')
-          message('a switchover has stopped its writes: repeat `skerry mirror promote` at its peer');
-        if (view.roleChanging) message('some shards have another role: if a command was interrupted, repeat it');
-        if (view.damaged) message('the standby may have lost entries in an unsafe recovery: run `skerry mirror reset`');
+        await printOne(statusView(name, state), statusColumns);
+        for (const note of listStatusNotes(state)) message(note);
       }),
     );
 }
 
-async function promote(
-  flags: MirrorFlags & { readonly force?: boolean; readonly confirm?: string },
-  command: Command,
-): Promise<MirrorRecord> {
+interface PromoteFlags extends MirrorFlags {
+  readonly force?: boolean;
+  readonly confirm?: string;
+  readonly dryRun?: boolean;
+}
+
+function findDifferences(
+  flags: MirrorFlags,
+  connection: ConnectOptions,
+  { cluster, name }: StandbyOptions,
+): Promise<Difference[]> {
+  const { sourceName } = toSourceOptions(flags, connection);
+  return withSourceAdmin(connection, (admin) =>
+    compareSettings({ admin, name: sourceName }, { admin: cluster.admin, name }, cluster.runtime.wallMs()),
+  );
+}
+
+const unknownSettings = 'it is unknown whether applications would miss users, roles or limits';
+
+/** Returns the standby's state, and what applications would miss, or null if that is unknown. */
+async function rehearse(flags: PromoteFlags, command: Command, standby: StandbyOptions) {
+  if (flags.force === true) {
+    const client = await standby.cluster.connect(standby.name);
+    const state = await inspect(client).finally(() => client.close());
+    checkForcedPromotion(state, standby.name, flags.confirm === standby.name);
+    if (state.record?.role === MirrorRole.STANDBY) message(describeLoss(state.record));
+    message(`${unknownSettings}, because --force does not contact the source`);
+    return { state, differences: null };
+  }
+  const connection = sourceConnection(flags, command, '; if the source is lost, use --force');
+  const state = await rehearseSwitchover({ ...standby, ...toSourceOptions(flags, connection) });
+  try {
+    return { state, differences: await findDifferences(flags, connection, standby) };
+  } catch (error) {
+    if (!(error instanceof SkerryError) || error.code !== 'PERMISSION_DENIED') throw error;
+    message(`${unknownSettings}: ${error.message}`);
+    return { state, differences: null };
+  }
+}
+
+async function printDryRun(flags: PromoteFlags, command: Command): Promise<void> {
+  const { state, differences } = await withStandby(flags, command, (standby) => rehearse(flags, command, standby));
+  const missing = differences?.map(({ problem }) => problem) ?? null;
+  const none = missing === null ? 'unknown' : 'no users, roles or limits';
+  await printOne({ ...statusView(flags.keyspace, state), dryRun: true, missing }, [
+    ...statusColumns,
+    ...(missing === null || missing.length === 0 ? [none] : missing).map((text) => ({
+      title: 'MISSING',
+      value: () => text,
+    })),
+  ]);
+  for (const note of listStatusNotes(state)) message(note);
+  if (differences?.some(({ copy }) => copy !== undefined) === true)
+    message('to copy them, run `skerry mirror copy-settings`');
+  message('nothing was changed');
+}
+
+function copySettingsCommand(): Command {
+  return pairCommand('copy-settings')
+    .description("copy the users, tokens, roles and limits of the source keyspace to the standby's cluster")
+    .action((flags: MirrorFlags, command: Command) => {
+      const connection = sourceConnection(flags, command);
+      return withStandby(flags, command, async (standby) => {
+        const [copied, left]: [string[], string[]] = [[], []];
+        for (const { problem, copy } of await findDifferences(flags, connection, standby)) {
+          await copy?.();
+          (copy === undefined ? left : copied).push(problem);
+        }
+        const lines = [...copied.map((text) => `fixed: ${text}\n`), ...left.map((text) => `left: ${text}\n`)];
+        await print({ copied, left }, lines.join('') || 'nothing to copy\n');
+        if (left.length > 0) message('an administrator must decide on the differences that are left');
+      });
+    });
+}
+
+async function promote(flags: PromoteFlags, command: Command): Promise<Promotion> {
   if (flags.force === true)
     return withStandby(flags, command, (standby) => forcePromotion(standby, flags.confirm === flags.keyspace));
   const connection = sourceConnection(flags, command, '; if the source is lost, use --force');
@@ -203,16 +287,12 @@ function promoteCommand(): Command {
     .description('stop writes at the source, catch up, and make the standby writable')
     .option('--force', 'do not contact the source, and lose the writes that have not been mirrored')
     .option('--confirm <name>', "with --force at a switchover's source: confirm that its standby is lost")
-    .action(async (flags: MirrorFlags, command: Command) => {
-      const record = await promote(flags, command);
-      const view = recordView(flags.keyspace, record);
-      await printOne(view, recordColumns);
-      const source = describePeer(record.peer);
-      if (view.lossless === null) message(`keyspace ${flags.keyspace} accepts writes again`);
-      else if (view.lossless)
-        message(`no write was lost; to keep ${source} in step, run a mirror in the other direction`);
-      else message(`later writes to ${source} are missing, and it was not stopped: keep applications away from it`);
-      if (record.isDamaged) message('warning: earlier entries may be missing too, because of an unsafe recovery');
+    .option('--dry-run', 'change nothing; make the checks, and list what applications would miss')
+    .action(async (flags: PromoteFlags, command: Command) => {
+      if (flags.dryRun === true) return printDryRun(flags, command);
+      const promotion = await promote(flags, command);
+      await printOne(recordView(flags.keyspace, promotion), recordColumns);
+      for (const line of describePromotion(promotion, flags.keyspace)) message(line);
     });
 }
 
@@ -241,6 +321,7 @@ export function mirrorCommand(): Command {
     .description('keep a standby of a keyspace in this cluster, and promote it')
     .addCommand(runCommand(), { isDefault: true })
     .addCommand(statusCommand())
+    .addCommand(copySettingsCommand())
     .addCommand(promoteCommand())
     .addCommand(resetCommand());
 }

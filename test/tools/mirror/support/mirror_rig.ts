@@ -88,7 +88,9 @@ export class Pair {
     const stopping = new AbortController();
     const logs: string[] = [];
     const log = (text: string): void => void logs.push(text);
-    const ended = runMirror({ ...this.options(tamper), replicas: 1, log, signal: stopping.signal, ...options });
+    const findSourceClusterId = (): Promise<number> => Promise.resolve(this.source.saved.admin.clusterId);
+    const own = { replicas: 1, log, findSourceClusterId, signal: stopping.signal };
+    const ended = runMirror({ ...this.options(tamper), ...own, ...options });
     // A test that expects a failure awaits `ended` later.
     const settled = Promise.allSettled([ended]);
     this.#t.teardown(async () => {
@@ -152,4 +154,17 @@ export function withReason(reason: string): { readonly details: { readonly reaso
 /** Returns mutations that set the keys from `${prefix}0` on. */
 export function sets(prefix: string, count: number): ClientMutation[] {
   return Array.from({ length: count }, (_, at) => ({ type: 'set', key: `${prefix}${at}`, value: 'v' }));
+}
+
+/** Kills the caller at its nth command to either cluster, after that has reached only the first shard. */
+export function killAt(nth: number): Tamper {
+  let commands = 0;
+  return ({ mirror }) => {
+    const command = mirror.command.bind(mirror);
+    mirror.command = async (change, options, span) => {
+      if (span !== undefined || ++commands < nth) return command(change, options, span);
+      await command(change, options, { startKey: Buffer.alloc(0), endKey: Buffer.from('b') });
+      throw new Error('killed');
+    };
+  };
 }

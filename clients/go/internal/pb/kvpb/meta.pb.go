@@ -902,6 +902,7 @@ type Store struct {
 	DiskFull           bool                   `protobuf:"varint,12,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	SlowCause          *string                `protobuf:"bytes,13,opt,name=slow_cause,json=slowCause,proto3,oneof" json:"slow_cause,omitempty"`
 	Accelerated        *bool                  `protobuf:"varint,20,opt,name=accelerated,proto3,oneof" json:"accelerated,omitempty"`
+	Unreachable        *bool                  `protobuf:"varint,21,opt,name=unreachable,proto3,oneof" json:"unreachable,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1030,6 +1031,13 @@ func (x *Store) GetSlowCause() string {
 func (x *Store) GetAccelerated() bool {
 	if x != nil && x.Accelerated != nil {
 		return *x.Accelerated
+	}
+	return false
+}
+
+func (x *Store) GetUnreachable() bool {
+	if x != nil && x.Unreachable != nil {
+		return *x.Unreachable
 	}
 	return false
 }
@@ -1194,7 +1202,7 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\x02 \x01(\rR\x11requestsPerSecond\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x93\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xca\x04\n" +
 	"\x05Store\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12+\n" +
@@ -1212,9 +1220,11 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\tdisk_full\x18\f \x01(\bR\bdiskFull\x12\"\n" +
 	"\n" +
 	"slow_cause\x18\r \x01(\tH\x00R\tslowCause\x88\x01\x01\x12%\n" +
-	"\vaccelerated\x18\x14 \x01(\bH\x01R\vaccelerated\x88\x01\x01B\r\n" +
+	"\vaccelerated\x18\x14 \x01(\bH\x01R\vaccelerated\x88\x01\x01\x12%\n" +
+	"\vunreachable\x18\x15 \x01(\bH\x02R\vunreachable\x88\x01\x01B\r\n" +
 	"\v_slow_causeB\x0e\n" +
-	"\f_accelerated\"2\n" +
+	"\f_acceleratedB\x0e\n" +
+	"\f_unreachable\"2\n" +
 	"\fVersionRange\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\rR\x03min\x12\x10\n" +
 	"\x03max\x18\x02 \x01(\rR\x03max\"D\n" +

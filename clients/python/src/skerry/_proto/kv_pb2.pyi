@@ -617,6 +617,24 @@ class Label(_message.Message):
     value: str
     def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
 
+class LineageFork(_message.Message):
+    __slots__ = ("after", "up_to")
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    after: int
+    up_to: int
+    def __init__(self, after: _Optional[int] = ..., up_to: _Optional[int] = ...) -> None: ...
+
+class LineageMark(_message.Message):
+    __slots__ = ("revision", "bytes", "digest")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    bytes: int
+    digest: int
+    def __init__(self, revision: _Optional[int] = ..., bytes: _Optional[int] = ..., digest: _Optional[int] = ...) -> None: ...
+
 class ListRoutesRequest(_message.Message):
     __slots__ = ("cluster_id", "keyspace_id", "start_key", "end_key", "limit")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -725,18 +743,32 @@ class MirrorCommand(_message.Message):
     release: bool
     def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., record: _Optional[_Union[MirrorRecord, _Mapping]] = ..., release: _Optional[bool] = ...) -> None: ...
 
+class MirrorLineage(_message.Message):
+    __slots__ = ("up_to", "marks", "is_partial", "fork")
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    MARKS_FIELD_NUMBER: _ClassVar[int]
+    IS_PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    FORK_FIELD_NUMBER: _ClassVar[int]
+    up_to: int
+    marks: _containers.RepeatedCompositeFieldContainer[LineageMark]
+    is_partial: bool
+    fork: LineageFork
+    def __init__(self, up_to: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[LineageMark, _Mapping]]] = ..., is_partial: _Optional[bool] = ..., fork: _Optional[_Union[LineageFork, _Mapping]] = ...) -> None: ...
+
 class MirrorPeer(_message.Message):
-    __slots__ = ("cluster_id", "keyspace_id", "name")
+    __slots__ = ("cluster_id", "keyspace_id", "name", "placement")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    PLACEMENT_FIELD_NUMBER: _ClassVar[int]
     cluster_id: int
     keyspace_id: int
     name: str
-    def __init__(self, cluster_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., name: _Optional[str] = ...) -> None: ...
+    placement: str
+    def __init__(self, cluster_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., name: _Optional[str] = ..., placement: _Optional[str] = ...) -> None: ...
 
 class MirrorRecord(_message.Message):
-    __slots__ = ("claim", "sequence", "role", "peer", "cursor", "complete_at_ms", "copy_from", "consistent_at", "source_revision", "source_time_ms", "retain_ms", "promoted_at", "is_lossless", "is_damaged", "is_handed_over")
+    __slots__ = ("claim", "sequence", "role", "peer", "cursor", "complete_at_ms", "copy_from", "consistent_at", "source_revision", "source_time_ms", "retain_ms", "promoted_at", "is_lossless", "is_damaged", "is_handed_over", "lineage")
     CLAIM_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -752,6 +784,7 @@ class MirrorRecord(_message.Message):
     IS_LOSSLESS_FIELD_NUMBER: _ClassVar[int]
     IS_DAMAGED_FIELD_NUMBER: _ClassVar[int]
     IS_HANDED_OVER_FIELD_NUMBER: _ClassVar[int]
+    LINEAGE_FIELD_NUMBER: _ClassVar[int]
     claim: MirrorClaim
     sequence: int
     role: MirrorRole
@@ -767,7 +800,8 @@ class MirrorRecord(_message.Message):
     is_lossless: bool
     is_damaged: bool
     is_handed_over: bool
-    def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., sequence: _Optional[int] = ..., role: _Optional[_Union[MirrorRole, str]] = ..., peer: _Optional[_Union[MirrorPeer, _Mapping]] = ..., cursor: _Optional[int] = ..., complete_at_ms: _Optional[int] = ..., copy_from: _Optional[bytes] = ..., consistent_at: _Optional[int] = ..., source_revision: _Optional[int] = ..., source_time_ms: _Optional[int] = ..., retain_ms: _Optional[int] = ..., promoted_at: _Optional[int] = ..., is_lossless: _Optional[bool] = ..., is_damaged: _Optional[bool] = ..., is_handed_over: _Optional[bool] = ...) -> None: ...
+    lineage: MirrorLineage
+    def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., sequence: _Optional[int] = ..., role: _Optional[_Union[MirrorRole, str]] = ..., peer: _Optional[_Union[MirrorPeer, _Mapping]] = ..., cursor: _Optional[int] = ..., complete_at_ms: _Optional[int] = ..., copy_from: _Optional[bytes] = ..., consistent_at: _Optional[int] = ..., source_revision: _Optional[int] = ..., source_time_ms: _Optional[int] = ..., retain_ms: _Optional[int] = ..., promoted_at: _Optional[int] = ..., is_lossless: _Optional[bool] = ..., is_damaged: _Optional[bool] = ..., is_handed_over: _Optional[bool] = ..., lineage: _Optional[_Union[MirrorLineage, _Mapping]] = ...) -> None: ...
 
 class Mutation(_message.Message):
     __slots__ = ("key", "set", "delete", "compare_and_swap", "delete_range", "fold", "touch", "fold_keeping_expiry", "set_keeping_expiry", "expire_in_ms", "tag", "expires_at_ms")
@@ -1114,7 +1148,7 @@ class SnapshotRow(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., row: _Optional[bytes] = ...) -> None: ...
 
 class Store(_message.Message):
-    __slots__ = ("store_id", "address", "labels", "state", "capacity_bytes", "used_bytes", "replica_count", "leader_count", "version", "engine", "last_heartbeat_age_ms", "disk_full", "slow_cause", "accelerated")
+    __slots__ = ("store_id", "address", "labels", "state", "capacity_bytes", "used_bytes", "replica_count", "leader_count", "version", "engine", "last_heartbeat_age_ms", "disk_full", "slow_cause", "accelerated", "unreachable")
     STORE_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
@@ -1129,6 +1163,7 @@ class Store(_message.Message):
     DISK_FULL_FIELD_NUMBER: _ClassVar[int]
     SLOW_CAUSE_FIELD_NUMBER: _ClassVar[int]
     ACCELERATED_FIELD_NUMBER: _ClassVar[int]
+    UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     store_id: int
     address: str
     labels: _containers.RepeatedCompositeFieldContainer[Label]
@@ -1143,7 +1178,8 @@ class Store(_message.Message):
     disk_full: bool
     slow_cause: str
     accelerated: bool
-    def __init__(self, store_id: _Optional[int] = ..., address: _Optional[str] = ..., labels: _Optional[_Iterable[_Union[Label, _Mapping]]] = ..., state: _Optional[_Union[StoreState, str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., version: _Optional[str] = ..., engine: _Optional[str] = ..., last_heartbeat_age_ms: _Optional[int] = ..., disk_full: _Optional[bool] = ..., slow_cause: _Optional[str] = ..., accelerated: _Optional[bool] = ...) -> None: ...
+    unreachable: bool
+    def __init__(self, store_id: _Optional[int] = ..., address: _Optional[str] = ..., labels: _Optional[_Iterable[_Union[Label, _Mapping]]] = ..., state: _Optional[_Union[StoreState, str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., version: _Optional[str] = ..., engine: _Optional[str] = ..., last_heartbeat_age_ms: _Optional[int] = ..., disk_full: _Optional[bool] = ..., slow_cause: _Optional[str] = ..., accelerated: _Optional[bool] = ..., unreachable: _Optional[bool] = ...) -> None: ...
 
 class StoreNotFound(_message.Message):
     __slots__ = ("store_id",)

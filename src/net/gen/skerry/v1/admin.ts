@@ -10,6 +10,7 @@ import type { handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-j
 import { ActivityOrder, KeyRates, ShardRates, SlowRequest, StoreRates } from './activity.js';
 import { Error } from './error.js';
 import { ClusterVersion, Keyspace, Partitioning, ShardRoute, Store } from './meta.js';
+import { KeyspaceMirror } from './mirror.js';
 import { PlacementMember, ReplicaProgress } from './placement.js';
 
 export const protobufPackage = 'skerry.v1';
@@ -660,6 +661,8 @@ export interface GetClusterStatusResponse {
   versionBlockers: string[];
   /** Conditions that need attention but leave the cluster healthy. */
   warnings: HealthWarning[];
+  /** The keyspaces that are standbys, frozen or promoted. */
+  mirrors: KeyspaceMirror[];
 }
 
 /** HealthWarning is a condition that needs attention, such as a keyspace near its quota. */
@@ -6361,6 +6364,7 @@ function createBaseGetClusterStatusResponse(): GetClusterStatusResponse {
     versionHeld: false,
     versionBlockers: [],
     warnings: [],
+    mirrors: [],
   };
 }
 
@@ -6419,6 +6423,9 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
     }
     for (const v of message.warnings) {
       HealthWarning.encode(v!, writer.uint32(146).fork()).join();
+    }
+    for (const v of message.mirrors) {
+      KeyspaceMirror.encode(v!, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -6580,6 +6587,14 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
             message.warnings.push(HealthWarning.decode(reader, reader.uint32()));
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.mirrors.push(KeyspaceMirror.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6618,6 +6633,7 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
     message.versionHeld = object.versionHeld ?? false;
     message.versionBlockers = object.versionBlockers?.map((e) => e) || [];
     message.warnings = object.warnings?.map((e) => HealthWarning.fromPartial(e)) || [];
+    message.mirrors = object.mirrors?.map((e) => KeyspaceMirror.fromPartial(e)) || [];
     return message;
   },
 };

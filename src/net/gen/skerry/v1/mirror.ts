@@ -51,6 +51,8 @@ export interface MirrorPeer {
   clusterId: number;
   keyspaceId: number;
   name: string;
+  /** A placement member of its cluster, as the command was given it. It is stored from cluster version 7 on. */
+  placement: string;
 }
 
 /**
@@ -83,6 +85,36 @@ export interface MirrorRecord {
   isDamaged: boolean;
   /** While frozen: the standby has every change, and may have been promoted. */
   isHandedOver: boolean;
+  /** It is stored from cluster version 7 on. A mirror of release 0.3.0 drops it. */
+  lineage?: MirrorLineage | undefined;
+}
+
+/** MirrorLineage identifies the history of the source that a standby has followed (src/tools/mirror/lineage.ts). */
+export interface MirrorLineage {
+  /** It covers the source's changes up to this revision, which is at least the cursor. */
+  upTo: number;
+  /** Oldest first. The source has no change between the last mark and up_to. */
+  marks: LineageMark[];
+  /** The standby followed its source without a lineage for some time, so an earlier fork cannot be ruled out. */
+  isPartial: boolean;
+  /** Set once the source was found to have another history. */
+  fork?: LineageFork | undefined;
+}
+
+/** LineageMark summarizes the source's changes from the start of a lineage up to a revision. */
+export interface LineageMark {
+  revision: number;
+  /** The approximate size of the changes. */
+  bytes: number;
+  /** The sum of their checksums. */
+  digest: number;
+}
+
+/** LineageFork bounds the first revision of the source at which two histories differ. */
+export interface LineageFork {
+  /** 0 if no common revision is known. */
+  after: number;
+  upTo: number;
 }
 
 /** ShardMirror is the replicated mirroring state of one shard. */
@@ -101,6 +133,43 @@ export interface MirrorCommand {
   record: MirrorRecord | undefined;
   /** The holder has stopped, so the next mirror need not wait. */
   release: boolean;
+}
+
+/** ShardRole is the role that a shard's leader reports to placement. */
+export interface ShardRole {
+  role: MirrorRole;
+  peer: MirrorPeer | undefined;
+}
+
+/** KeyspaceMirror describes a keyspace that is not an ordinary one, as far as placement knows. */
+export interface KeyspaceMirror {
+  keyspaceId: number;
+  /** If the shards differ, the role that is the most restrictive for applications. */
+  role: MirrorRole;
+  /** Absent if the stores are of release 0.3.0, or have not reported yet. */
+  peer: MirrorPeer | undefined;
+  /** Some shards accept writes and others do not. */
+  isPartlyWritable: boolean;
+  /** Absent unless it is a standby whose mirror has reported its progress. */
+  lagMs?: number | undefined;
+  /** Why the mirror makes no progress, if it has reported that. */
+  problem: string;
+}
+
+/** RoleChangeRecord is a change of a shard's role that a client requested, for the event log and the audit log. */
+export interface RoleChangeRecord {
+  /** The first six fields are those of RangeDeleteRecord, and the two kinds share one sequence. */
+  sequence: number;
+  timeMs: number;
+  user: string;
+  tokenId: number;
+  keyspaceId: number;
+  shardId: number;
+  /** One of the names in src/model/mirror_state.ts. */
+  change: string;
+  peer: MirrorPeer | undefined;
+  /** The epoch of the claim, which is the same in all shards that one command changes. */
+  claimEpoch: number;
 }
 
 function createBaseMirrorClaim(): MirrorClaim {
@@ -171,7 +240,7 @@ export const MirrorClaim: MessageFns<MirrorClaim> = {
 };
 
 function createBaseMirrorPeer(): MirrorPeer {
-  return { clusterId: 0, keyspaceId: 0, name: '' };
+  return { clusterId: 0, keyspaceId: 0, name: '', placement: '' };
 }
 
 export const MirrorPeer: MessageFns<MirrorPeer> = {
@@ -184,6 +253,9 @@ export const MirrorPeer: MessageFns<MirrorPeer> = {
     }
     if (message.name !== '') {
       writer.uint32(26).string(message.name);
+    }
+    if (message.placement !== '') {
+      writer.uint32(34).string(message.placement);
     }
     return writer;
   },
@@ -225,6 +297,14 @@ export const MirrorPeer: MessageFns<MirrorPeer> = {
             message.name = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.placement = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -245,6 +325,7 @@ export const MirrorPeer: MessageFns<MirrorPeer> = {
     message.clusterId = object.clusterId ?? 0;
     message.keyspaceId = object.keyspaceId ?? 0;
     message.name = object.name ?? '';
+    message.placement = object.placement ?? '';
     return message;
   },
 };
@@ -266,6 +347,7 @@ function createBaseMirrorRecord(): MirrorRecord {
     isLossless: false,
     isDamaged: false,
     isHandedOver: false,
+    lineage: undefined,
   };
 }
 
@@ -315,6 +397,9 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
     }
     if (message.isHandedOver !== false) {
       writer.uint32(120).bool(message.isHandedOver);
+    }
+    if (message.lineage !== undefined) {
+      MirrorLineage.encode(message.lineage, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -452,6 +537,14 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
             message.isHandedOver = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.lineage = MirrorLineage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -485,6 +578,245 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
     message.isLossless = object.isLossless ?? false;
     message.isDamaged = object.isDamaged ?? false;
     message.isHandedOver = object.isHandedOver ?? false;
+    message.lineage =
+      object.lineage !== undefined && object.lineage !== null ? MirrorLineage.fromPartial(object.lineage) : undefined;
+    return message;
+  },
+};
+
+function createBaseMirrorLineage(): MirrorLineage {
+  return { upTo: 0, marks: [], isPartial: false, fork: undefined };
+}
+
+export const MirrorLineage: MessageFns<MirrorLineage> = {
+  encode(message: MirrorLineage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.upTo !== 0) {
+      writer.uint32(8).uint64(message.upTo);
+    }
+    for (const v of message.marks) {
+      LineageMark.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.isPartial !== false) {
+      writer.uint32(24).bool(message.isPartial);
+    }
+    if (message.fork !== undefined) {
+      LineageFork.encode(message.fork, writer.uint32(34).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MirrorLineage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMirrorLineage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.upTo = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.marks.push(LineageMark.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isPartial = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.fork = LineageFork.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MirrorLineage>): MirrorLineage {
+    return MirrorLineage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MirrorLineage>): MirrorLineage {
+    const message = createBaseMirrorLineage();
+    message.upTo = object.upTo ?? 0;
+    message.marks = object.marks?.map((e) => LineageMark.fromPartial(e)) || [];
+    message.isPartial = object.isPartial ?? false;
+    message.fork = object.fork !== undefined && object.fork !== null ? LineageFork.fromPartial(object.fork) : undefined;
+    return message;
+  },
+};
+
+function createBaseLineageMark(): LineageMark {
+  return { revision: 0, bytes: 0, digest: 0 };
+}
+
+export const LineageMark: MessageFns<LineageMark> = {
+  encode(message: LineageMark, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revision !== 0) {
+      writer.uint32(8).uint64(message.revision);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    if (message.digest !== 0) {
+      writer.uint32(29).fixed32(message.digest);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LineageMark {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLineageMark();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 29) {
+              break;
+            }
+
+            message.digest = reader.fixed32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LineageMark>): LineageMark {
+    return LineageMark.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LineageMark>): LineageMark {
+    const message = createBaseLineageMark();
+    message.revision = object.revision ?? 0;
+    message.bytes = object.bytes ?? 0;
+    message.digest = object.digest ?? 0;
+    return message;
+  },
+};
+
+function createBaseLineageFork(): LineageFork {
+  return { after: 0, upTo: 0 };
+}
+
+export const LineageFork: MessageFns<LineageFork> = {
+  encode(message: LineageFork, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.after !== 0) {
+      writer.uint32(8).uint64(message.after);
+    }
+    if (message.upTo !== 0) {
+      writer.uint32(16).uint64(message.upTo);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LineageFork {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLineageFork();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.after = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.upTo = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LineageFork>): LineageFork {
+    return LineageFork.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LineageFork>): LineageFork {
+    const message = createBaseLineageFork();
+    message.after = object.after ?? 0;
+    message.upTo = object.upTo ?? 0;
     return message;
   },
 };
@@ -659,6 +991,349 @@ export const MirrorCommand: MessageFns<MirrorCommand> = {
     message.record =
       object.record !== undefined && object.record !== null ? MirrorRecord.fromPartial(object.record) : undefined;
     message.release = object.release ?? false;
+    return message;
+  },
+};
+
+function createBaseShardRole(): ShardRole {
+  return { role: 0, peer: undefined };
+}
+
+export const ShardRole: MessageFns<ShardRole> = {
+  encode(message: ShardRole, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.role !== 0) {
+      writer.uint32(8).int32(message.role);
+    }
+    if (message.peer !== undefined) {
+      MirrorPeer.encode(message.peer, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ShardRole {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShardRole();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.role = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.peer = MirrorPeer.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ShardRole>): ShardRole {
+    return ShardRole.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ShardRole>): ShardRole {
+    const message = createBaseShardRole();
+    message.role = object.role ?? 0;
+    message.peer = object.peer !== undefined && object.peer !== null ? MirrorPeer.fromPartial(object.peer) : undefined;
+    return message;
+  },
+};
+
+function createBaseKeyspaceMirror(): KeyspaceMirror {
+  return { keyspaceId: 0, role: 0, peer: undefined, isPartlyWritable: false, lagMs: undefined, problem: '' };
+}
+
+export const KeyspaceMirror: MessageFns<KeyspaceMirror> = {
+  encode(message: KeyspaceMirror, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceId !== 0) {
+      writer.uint32(8).uint32(message.keyspaceId);
+    }
+    if (message.role !== 0) {
+      writer.uint32(16).int32(message.role);
+    }
+    if (message.peer !== undefined) {
+      MirrorPeer.encode(message.peer, writer.uint32(26).fork()).join();
+    }
+    if (message.isPartlyWritable !== false) {
+      writer.uint32(32).bool(message.isPartlyWritable);
+    }
+    if (message.lagMs !== undefined) {
+      writer.uint32(40).uint64(message.lagMs);
+    }
+    if (message.problem !== '') {
+      writer.uint32(50).string(message.problem);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyspaceMirror {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyspaceMirror();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.role = reader.int32() as any;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.peer = MirrorPeer.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isPartlyWritable = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lagMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyspaceMirror>): KeyspaceMirror {
+    return KeyspaceMirror.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyspaceMirror>): KeyspaceMirror {
+    const message = createBaseKeyspaceMirror();
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.role = object.role ?? 0;
+    message.peer = object.peer !== undefined && object.peer !== null ? MirrorPeer.fromPartial(object.peer) : undefined;
+    message.isPartlyWritable = object.isPartlyWritable ?? false;
+    message.lagMs = object.lagMs ?? undefined;
+    message.problem = object.problem ?? '';
+    return message;
+  },
+};
+
+function createBaseRoleChangeRecord(): RoleChangeRecord {
+  return {
+    sequence: 0,
+    timeMs: 0,
+    user: '',
+    tokenId: 0,
+    keyspaceId: 0,
+    shardId: 0,
+    change: '',
+    peer: undefined,
+    claimEpoch: 0,
+  };
+}
+
+export const RoleChangeRecord: MessageFns<RoleChangeRecord> = {
+  encode(message: RoleChangeRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sequence !== 0) {
+      writer.uint32(8).uint64(message.sequence);
+    }
+    if (message.timeMs !== 0) {
+      writer.uint32(16).uint64(message.timeMs);
+    }
+    if (message.user !== '') {
+      writer.uint32(26).string(message.user);
+    }
+    if (message.tokenId !== 0) {
+      writer.uint32(32).uint64(message.tokenId);
+    }
+    if (message.keyspaceId !== 0) {
+      writer.uint32(40).uint32(message.keyspaceId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(48).uint64(message.shardId);
+    }
+    if (message.change !== '') {
+      writer.uint32(58).string(message.change);
+    }
+    if (message.peer !== undefined) {
+      MirrorPeer.encode(message.peer, writer.uint32(66).fork()).join();
+    }
+    if (message.claimEpoch !== 0) {
+      writer.uint32(72).uint64(message.claimEpoch);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RoleChangeRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRoleChangeRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.tokenId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.change = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.peer = MirrorPeer.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.claimEpoch = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RoleChangeRecord>): RoleChangeRecord {
+    return RoleChangeRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RoleChangeRecord>): RoleChangeRecord {
+    const message = createBaseRoleChangeRecord();
+    message.sequence = object.sequence ?? 0;
+    message.timeMs = object.timeMs ?? 0;
+    message.user = object.user ?? '';
+    message.tokenId = object.tokenId ?? 0;
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.change = object.change ?? '';
+    message.peer = object.peer !== undefined && object.peer !== null ? MirrorPeer.fromPartial(object.peer) : undefined;
+    message.claimEpoch = object.claimEpoch ?? 0;
     return message;
   },
 };

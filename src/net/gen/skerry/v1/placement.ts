@@ -29,6 +29,7 @@ import {
   Store,
   VersionRange,
 } from './meta.js';
+import { RoleChangeRecord, ShardRole } from './mirror.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -240,6 +241,8 @@ export interface ShardReport {
   writesPerS: number;
   /** False until the leader has measured the size. */
   sizeKnown: boolean;
+  /** Absent if the keyspace was never mirrored, or if the store is of release 0.3.0. */
+  mirror?: ShardRole | undefined;
 }
 
 /** CommandResult reports the failure of a StoreCommand. */
@@ -271,7 +274,7 @@ export interface StoreSessionRequest {
   generation?: number | undefined;
   /** Accompanies the periodic store report. Absent if the store is of version 3 or older. */
   activity?: StoreActivity | undefined;
-  /** Range deletes for the audit log. The leader acknowledges them with audited_through. */
+  /** Range deletes and role changes for the audit log. The leader acknowledges them with audited_through. */
   rangeDeletes?: RangeDeleteRecords | undefined;
   /** The history of the store's data directory, in the first frame. */
   lineage?: Lineage | undefined;
@@ -282,6 +285,7 @@ export interface StoreSessionRequest {
 /** RangeDeleteRecords are in the order of their sequences. */
 export interface RangeDeleteRecords {
   records: RangeDeleteRecord[];
+  roleChanges: RoleChangeRecord[];
 }
 
 /** ReplicaSurvey lists a store's replicas of shards that may have lost their majority, in parts. */
@@ -2382,6 +2386,7 @@ function createBaseShardReport(): ShardReport {
     readsPerS: 0,
     writesPerS: 0,
     sizeKnown: false,
+    mirror: undefined,
   };
 }
 
@@ -2413,6 +2418,9 @@ export const ShardReport: MessageFns<ShardReport> = {
     }
     if (message.sizeKnown !== false) {
       writer.uint32(72).bool(message.sizeKnown);
+    }
+    if (message.mirror !== undefined) {
+      ShardRole.encode(message.mirror, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -2502,6 +2510,14 @@ export const ShardReport: MessageFns<ShardReport> = {
             message.sizeKnown = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.mirror = ShardRole.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2528,6 +2544,8 @@ export const ShardReport: MessageFns<ShardReport> = {
     message.readsPerS = object.readsPerS ?? 0;
     message.writesPerS = object.writesPerS ?? 0;
     message.sizeKnown = object.sizeKnown ?? false;
+    message.mirror =
+      object.mirror !== undefined && object.mirror !== null ? ShardRole.fromPartial(object.mirror) : undefined;
     return message;
   },
 };
@@ -2848,13 +2866,16 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
 };
 
 function createBaseRangeDeleteRecords(): RangeDeleteRecords {
-  return { records: [] };
+  return { records: [], roleChanges: [] };
 }
 
 export const RangeDeleteRecords: MessageFns<RangeDeleteRecords> = {
   encode(message: RangeDeleteRecords, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.records) {
       RangeDeleteRecord.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.roleChanges) {
+      RoleChangeRecord.encode(v!, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -2880,6 +2901,14 @@ export const RangeDeleteRecords: MessageFns<RangeDeleteRecords> = {
             message.records.push(RangeDeleteRecord.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.roleChanges.push(RoleChangeRecord.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2898,6 +2927,7 @@ export const RangeDeleteRecords: MessageFns<RangeDeleteRecords> = {
   fromPartial(object: DeepPartial<RangeDeleteRecords>): RangeDeleteRecords {
     const message = createBaseRangeDeleteRecords();
     message.records = object.records?.map((e) => RangeDeleteRecord.fromPartial(e)) || [];
+    message.roleChanges = object.roleChanges?.map((e) => RoleChangeRecord.fromPartial(e)) || [];
     return message;
   },
 };

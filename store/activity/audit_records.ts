@@ -2,12 +2,16 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { RangeDeleteRecord } from '../../src/net/gen/skerry/v1/activity.js';
+import type { RoleChangeRecord } from '../../src/net/gen/skerry/v1/mirror.js';
+import type { RangeDeleteRecords } from '../../src/net/gen/skerry/v1/placement.js';
 import { decodeErrorResult, decodeWriteResult, type Mutation, ResultKind } from '../../src/net/wire/kv_codec.js';
 import type { Requester, StoreAccess } from '../access/store_access.js';
 import type { KvCall } from '../kv/kv_call.js';
 import type { MeasuredShard } from './key_sampler.js';
 import { unauditedDeletesMax } from './limits.js';
 import { errorKind, isRoutineError } from './request_meter.js';
+
+type AuditRecord = RangeDeleteRecord | RoleChangeRecord;
 
 interface AuditSources {
   readonly runtime: Pick<Runtime, 'wallMs'>;
@@ -23,14 +27,14 @@ export function deletesRange(mutations: readonly Mutation[]): boolean {
 }
 
 /**
- * Collects range deletes for the audit log, which placement writes. The store that receives the request from
- * the client records it, because only that store knows the user. A record is kept until the placement leader
- * has acknowledged it, and is sent again in each new session until then.
+ * Collects range deletes and changes of a mirror role for the audit log, which placement writes. The store
+ * that receives the request from the client records it, because only that store knows the user. A record is
+ * kept until the placement leader has acknowledged it, and is sent again in each new session until then.
  */
-export class RangeDeleteAudit {
+export class AuditRecords {
   readonly #sources: AuditSources;
   /** The records that are not acknowledged, oldest first. */
-  #records: RangeDeleteRecord[] = [];
+  #records: AuditRecord[] = [];
   #sequence = 0;
   #sentSequence = 0;
 
@@ -56,11 +60,19 @@ export class RangeDeleteAudit {
     });
   }
 
+  roleChanged({ caller, machine }: KvCall, change: Pick<RoleChangeRecord, 'change' | 'peer' | 'claimEpoch'>): void {
+    const { runtime, access } = this.#sources;
+    const place = { keyspaceId: machine.shard.keyspaceId, shardId: machine.shardId };
+    const timeMs = Math.floor(runtime.wallMs());
+    this.#records.push({ ...access.identify(caller), ...place, ...change, timeMs, sequence: ++this.#sequence });
+    this.#added();
+  }
+
   /** Returns the records that have not been sent in the current session. */
-  take(): RangeDeleteRecord[] {
+  take(): RangeDeleteRecords {
     const unsent = this.#records.filter(({ sequence }) => sequence > this.#sentSequence);
     this.#sentSequence = this.#sequence;
-    return unsent;
+    return { records: unsent.filter((one) => 'outcome' in one), roleChanges: unsent.filter((one) => 'change' in one) };
   }
 
   acknowledge(throughSequence: number): void {
@@ -80,7 +92,7 @@ export class RangeDeleteAudit {
   #record(caller: Requester, machine: MeasuredShard, mutations: readonly Mutation[], outcome: string): void {
     // These attempts had no effect, and the client retries them.
     if (isRoutineError(outcome) || outcome === 'serverIsBusy') return;
-    const { runtime, access, recorded } = this.#sources;
+    const { runtime, access } = this.#sources;
     const { shardId, shard } = machine;
     const common = { ...access.identify(caller), timeMs: Math.floor(runtime.wallMs()), outcome };
     for (const mutation of mutations) {
@@ -88,12 +100,17 @@ export class RangeDeleteAudit {
       const bounds = { startKeyBytes: mutation.key.length, endKeyBytes: mutation.end.length };
       this.#records.push({ ...common, ...bounds, keyspaceId: shard.keyspaceId, shardId, sequence: ++this.#sequence });
     }
-    const excess = Math.max(0, this.#records.length - unauditedDeletesMax);
-    for (const record of this.#records.splice(0, excess)) this.#logInstead(record);
-    recorded();
+    this.#added();
   }
 
-  #logInstead(record: RangeDeleteRecord): void {
-    this.#sources.logger.warn(record, 'placement has not confirmed the audit entry of a range delete; logging it here');
+  #added(): void {
+    const excess = Math.max(0, this.#records.length - unauditedDeletesMax);
+    for (const record of this.#records.splice(0, excess)) this.#logInstead(record);
+    this.#sources.recorded();
+  }
+
+  #logInstead(record: AuditRecord): void {
+    const kind = 'change' in record ? 'role change' : 'range delete';
+    this.#sources.logger.warn(record, `placement has not confirmed the audit entry of a ${kind}; logging it here`);
   }
 }

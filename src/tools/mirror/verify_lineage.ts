@@ -1,0 +1,44 @@
+import { SkerryError } from '../../client/index.js';
+import { type MirrorLineage, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import type { KeyspaceClaim } from './claim.js';
+import { lineageChecksMax } from './limits.js';
+import { findFork, startLineage } from './lineage.js';
+import { forkRefusal } from './pair_checks.js';
+import type { MirrorSource } from './source.js';
+
+/** The source's count of connections when the lineage of a claim was last verified. */
+const verifiedAt = new WeakMap<KeyspaceClaim, number>();
+
+/**
+ * Whether all that was read from the source since verifyLineage() belongs to the verified history. A rollback
+ * restarts the stores, so nothing of another history can arrive without a new connection.
+ */
+export function isVerified(claim: KeyspaceClaim, source: MirrorSource): boolean {
+  return verifiedAt.get(claim) === source.client.mirror.connectionsOpened;
+}
+
+/**
+ * Checks that the source continues the standby's history, and returns the lineage. A fork is stored, so that
+ * later commands know of it without the source. @throws SkerryError
+ */
+export async function verifyLineage(claim: KeyspaceClaim, source: MirrorSource): Promise<MirrorLineage> {
+  const { lineage: stored, cursor, role } = claim.record;
+  if (stored !== undefined && isVerified(claim, source)) return stored;
+  for (let check = 1; check <= lineageChecksMax; check++) {
+    const connections = source.client.mirror.connectionsOpened;
+    const log = await source.openLog(claim.signal);
+    const lineage = stored ?? (await startLineage(log, cursor, true));
+    const fork = stored === undefined ? null : await findFork(log, stored);
+    if (source.client.mirror.connectionsOpened !== connections) continue;
+    if (stored === undefined || fork !== null)
+      await claim.commit([], { lineage: { ...lineage, fork: fork ?? undefined } });
+    if (fork === null) {
+      verifiedAt.set(claim, connections);
+      return lineage;
+    }
+    if (role === MirrorRole.STANDBY) throw forkRefusal(fork, claim.client.mirror.toPeer().name);
+    throw new SkerryError('FAILED_PRECONDITION', 'the source went back to an older copy', { retryable: true });
+  }
+  const message = "the source's stores keep reconnecting, so its history cannot be compared with the standby's";
+  throw new SkerryError('STORE_UNAVAILABLE', message, { retryable: true });
+}
