@@ -68,7 +68,9 @@ t.test('skerry kv', async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'skerry-kv-test-'));
     t.teardown(() => rm(directory, { recursive: true }));
     const lines = Array.from({ length: 500 }, (_, i) => JSON.stringify({ key: `import/${i}`, value: `value ${i}\n` }));
-    lines.push(JSON.stringify({ key: 'aW1wb3J0L/8=', value: 'AP8=', encoding: 'base64' }));
+    lines.push(
+      JSON.stringify({ key: 'aW1wb3J0L/8=', value: 'AP8=', encoding: 'base64', keyText: 'raw(0x696d706f72742fff)' }),
+    );
     await writeFile(join(directory, 'in'), `${lines.join('\n')}\n\n`);
     const imported = await kv(['import', join(directory, 'in')]);
     t.equal(imported.code, exitCodes.ok, imported.stderr);

@@ -20,7 +20,7 @@ t.test('invalid arguments exit with the usage code, explain the problem, and pri
     [['kv', 'get', 'a', '--max-staleness', '5x'], /whole number of at least 0/],
     [['kv', 'count', '--locality', 'a'], /labels such as region=eu,zone=a/],
     [['shard', 'list', '--output', 'yaml'], /Allowed choices are table, json/],
-    [['shard', 'move-replica', '4', '--from', '1', '--placement', here], /required option '--to <id>'/],
+    [['shard', 'move-replica', '4', '--from', '1', '--placement', here], /required option '--to <store>'/],
     [['keyspace', 'drop', 'a', '--placement', here], /--confirm/],
     [['keyspace', 'drop', 'a', '--confirm', 'b', '--placement', here], /must repeat the name: a/],
     [['shard', 'verify', '--placement', here], /one shard, --all or --keyspace/],
