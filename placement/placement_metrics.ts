@@ -190,7 +190,7 @@ function replicasByStore({ state, leaders }: PlacementMember): LabelledValues {
 /** The lag is computed at scrape time, so it keeps growing if a mirror stops reporting. */
 function mirrorMetrics({ gauge }: Meter, member: PlacementMember): void {
   const define = (name: string, help: string, valueOf: (mirror: NamedMirror) => number | null): void =>
-    void gauge(
+    gauge(
       name,
       help,
       () =>

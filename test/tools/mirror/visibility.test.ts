@@ -21,14 +21,14 @@ t.test('an interrupted switchover shows in both clusters, and every change of a 
     findings: [/^keyspace orders rejects writes until its switchover to keyspace orders of cluster \d+ has finished/],
     mirrors: [{ role: MirrorRole.FROZEN, isPartlyWritable: true }],
   });
-  t.match(await metrics(), frozenSample);
+  t.ok(frozenSample.test(await metrics()));
   await model.run(['wait', 8_000]);
   t.ok((await status(b)).warnings.some(({ problem }) => problem.includes('a switchover has not finished')));
 
   await model.run(['force', 0], ['switch', 1, 0], settle);
   assertMatch(t, await status(a), { findings: [], mirrors: [{ role: MirrorRole.STANDBY }] });
   assertMatch(t, await status(b), { findings: [], mirrors: [{ role: MirrorRole.PROMOTED }] });
-  t.notMatch(await metrics(), frozenSample);
+  t.notOk(frozenSample.test(await metrics()));
   const moved = new RegExp(
     `write to its source, keyspace orders of cluster ${b.cluster.admin.clusterId} at placement-1`,
   );

@@ -100,7 +100,9 @@ export class StorePool {
     if (known !== undefined) return known;
     const address = this.#addresses.get(storeId);
     if (address === undefined) return null;
-    const opened = (): void => void this.connectionsOpened++;
+    const opened = (): void => {
+      this.connectionsOpened++;
+    };
     const target = { clusterId: this.#clusterId, storeId, address, token: this.#token, opened };
     const connection = new StoreConnection(target, this.#dial(address), this.#runtime, this.#router);
     this.#connections.set(storeId, connection);

@@ -111,11 +111,13 @@ export class MirrorModel {
     const site = this.#site(step[1]);
     switch (step[0]) {
       case 'write':
-        return void (await this.#write(site));
+        await this.#write(site);
+        return;
       case 'stop':
         return this.#stopMirror(site);
       case 'snapshot':
-        return site.takeSnapshot();
+        site.takeSnapshot();
+        return;
       case 'rollback':
         await this.#stopMirror(site);
         this.#rolledBack.add(site);
