@@ -13,7 +13,7 @@ t.test('the generated code of the Python client is up to date', options, async (
 });
 
 t.test('the tests of the Python client pass', options, async (t) => {
-  const output = await runProgram([python, '-m', 'pytest', '-v', '-p', 'no:cacheprovider']);
+  const output = await runProgram([python, '-m', 'pytest', '-v', '--tb=short', '-p', 'no:cacheprovider']);
   const results = [...output.matchAll(/^tests\/(\S+::.+) ([A-Z]+) +\[ *\d+%\]$/gm)];
   t.ok(results.length > 0, 'pytest finds the tests');
   for (const [, name = '', verdict] of results) t.equal(verdict, 'PASSED', name);

@@ -35,6 +35,9 @@ export async function runProgram(
     return (await promisify(execFile)(command, args, { cwd, env: { ...process.env, ...env } })).stdout;
   } catch (cause) {
     const { stdout, stderr } = cause as { stdout: string; stderr: string };
-    throw new Error(`${command} ${args.join(' ')} failed:\n${stdout}${stderr}`, { cause });
+    // Reports show only the start of a message, and pytest names its failures last.
+    const failures = stdout.match(/^(?:FAILED|ERROR|E) .*\n/gm) ?? [];
+    const lines = failures.toSorted((a, b) => Number(a.startsWith('E ')) - Number(b.startsWith('E ')));
+    throw new Error(`${lines.join('')}${command} ${args.join(' ')} failed:\n${stdout}${stderr}`, { cause });
   }
 }

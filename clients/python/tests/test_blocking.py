@@ -185,3 +185,34 @@ def test_a_pool_thread_whose_acquire_failed_can_release_a_later_acquisition(clus
             print(lock.held)
     """
     assert run_program(cluster, code) == ["False", "False", "ALREADY_ACQUIRED", "False"]
+
+
+def test_an_interrupt_is_lost_neither_in_another_thread_nor_in_a_collection(cluster: Cluster) -> None:
+    code = """
+        import _thread, gc, threading
+
+        class Garbage:
+            # It only makes the signal pending, as a signal does that arrives while the collector runs.
+            __del__ = _thread.interrupt_main
+
+        def collect():
+            garbage = Garbage()
+            garbage.cycle = garbage
+            del garbage
+            gc.collect()
+            kv.get("signal")
+
+        def wait():
+            threading.Timer(0.3, lambda: signal.pthread_kill(threading.get_ident(), signal.SIGINT)).start()
+            next(watch)
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        watch = kv.watch("signal")
+        next(watch)
+        for work in (collect, wait):
+            try:
+                work()
+            except KeyboardInterrupt:
+                print("interrupted")
+    """
+    assert run_program(cluster, code) == ["interrupted", "interrupted"]

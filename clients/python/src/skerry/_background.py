@@ -1,16 +1,42 @@
 """The background thread of the blocking client, and the callers that must not wait for it."""
 
 import asyncio
+import concurrent.futures
 import gc
 import sys
 import threading
+from collections import OrderedDict
 from collections.abc import Coroutine
+from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar
 
+from skerry import _limits as limits
 from skerry._errors import SkerryError
 from skerry._runtime import Process, logger
 
 T = TypeVar("T")
+
+
+class Collections:
+    """Knows whether the garbage collector is running in the current thread.
+
+    Its callbacks run no Python code. A signal that arrives during a collection would be handled in that code,
+    and the collector would discard the KeyboardInterrupt.
+    """
+
+    def __init__(self) -> None:
+        # The collector passes its phase and a new dictionary. The latest phase is the last key.
+        self._phases: OrderedDict[str, object] = OrderedDict(stop=None)
+        self._own_phases = threading.local()
+
+    def observe(self) -> None:
+        callbacks: list[Any] = [partial(setattr, self._own_phases), self._phases.__setitem__, self._phases.move_to_end]
+        gc.callbacks.extend(callbacks)
+
+    def is_running_here(self) -> bool:
+        is_own = getattr(self._own_phases, "start", False) is self._phases.get("start")
+        return is_own and next(reversed(self._phases)) == "start"
 
 
 class Background:
@@ -19,7 +45,7 @@ class Background:
         # A finalizer may make a call in a thread that holds this lock.
         self._lock = threading.RLock()
         self._thread_id: int | None = None
-        self._collecting_thread_id: int | None = None
+        self._collections = Collections()
         # Finalizers can run after Python has cleared the globals of this module.
         self._is_finalizing = sys.is_finalizing
         self._get_thread_id = threading.get_ident
@@ -33,12 +59,9 @@ class Background:
                 loop.set_exception_handler(_report_exception)
                 thread = threading.Thread(target=loop.run_forever, name="skerry", daemon=True)
                 thread.start()
-                gc.callbacks.append(self._note_collection)
+                self._collections.observe()
                 self._thread_id, self.loop = thread.ident, loop
             return self.loop
-
-    def _note_collection(self, phase: str, _: object) -> None:
-        self._collecting_thread_id = self._get_thread_id() if phase == "start" else None
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         try:
@@ -54,6 +77,10 @@ class Background:
             raise
         future = asyncio.run_coroutine_threadsafe(coroutine, loop)
         try:
+            # Only the main thread handles a signal, and it is not woken if another thread receives it.
+            while self._get_thread_id() == threading.main_thread().ident and not future.done():
+                with suppress(concurrent.futures.TimeoutError):
+                    future.exception(limits.SIGNAL_CHECK_INTERVAL)
             return future.result()
         finally:
             # After a KeyboardInterrupt, the call must not continue in the background.
@@ -64,7 +91,9 @@ class Background:
         if self._is_finalizing():
             # The thread no longer runs, and an exit handler has closed all clients.
             coroutine.close()
-        elif self._get_thread_id() in (self._thread_id, self._collecting_thread_id) and not Process.is_forked:
+        elif (
+            self._get_thread_id() == self._thread_id or self._collections.is_running_here()
+        ) and not Process.is_forked:
             # The collector may have interrupted code that holds a lock which the background thread needs.
             asyncio.run_coroutine_threadsafe(_log_failure(coroutine), self.loop or self._start())
         else:

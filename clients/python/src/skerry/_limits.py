@@ -35,6 +35,8 @@ BATCH_OPERATIONS_MAX = 256
 BATCH_BYTES_TARGET = 1024 * 1024
 # The resolution of deadlines. One timer for each store costs much less than one for each operation.
 TICK = 0.025
+# How long a call of the blocking client can delay the handler of a signal.
+SIGNAL_CHECK_INTERVAL = 0.1
 # How long an operation waits at a store before it is retried at the shard's new leader.
 STRANDED_AFTER = 0.25
 
