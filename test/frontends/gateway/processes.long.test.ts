@@ -10,7 +10,7 @@ import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { blocks } from '../../support/pages.js';
 import { runSkerry } from '../../tools/cli/support/run_skerry.js';
-import { CallFailure, Caller, incrementOf } from './support.js';
+import { bytes, CallFailure, Caller, incrementOf } from './support.js';
 
 /** Runs a command that must succeed, and returns its output. */
 async function skerry({ environment }: LocalCluster, command: string, token?: string): Promise<string> {
@@ -106,6 +106,18 @@ await t.test('without TLS', async (t) => {
     t.equal(await resumed?.send('release'), null);
     await cluster.stores[0]?.start();
   });
+
+  await t.test('a token has its grants', async (t) => {
+    const tokens = await requireAccess(cluster);
+    const address = addresses[2] ?? '';
+    const web = new Caller(t, address, { token: tokens.web });
+    await web.put('web/a', 'v');
+    t.strictSame(await web.pages({ range: { prefix: bytes('web/') } }), [['web/a']]);
+    await assertRejects(t, web.get('greeting'), { status: 'PERMISSION_DENIED' });
+    await assertRejects(t, web.get('a', { keyspace: 'spread' }), { status: 'PERMISSION_DENIED' });
+    await assertRejects(t, new Caller(t, address).get('web/a'), { status: 'UNAUTHENTICATED' });
+    await new Caller(t, address, { token: tokens.admin }).put('other', 'v', { idempotencyKey: 'once' });
+  });
 });
 
 await t.test("with TLS, a caller has its own grants instead of the store's", async (t) => {
@@ -125,4 +137,8 @@ await t.test("with TLS, a caller has its own grants instead of the store's", asy
   t.equal((await web.increment('web/count', { idempotencyKey: 'once' })).value, '1');
   await assertRejects(t, web.get('other'), { status: 'PERMISSION_DENIED', info: { user: 'web' } });
   await new Caller(t, address, { ...tls, token: tokens.admin }).put('other', 'v');
+  const watch = web.watch({ keys: [bytes('web/count')] });
+  await watch.next();
+  await skerry(cluster, 'role set shop write:default:web/', tokens.admin);
+  await assertRejects(t, watch.next(), { status: 'PERMISSION_DENIED' });
 });
