@@ -14,7 +14,7 @@ export const nightlyParts = {
     files: ['/harper_binding.'],
   },
   releases: {
-    subject: 'the releases before the latest',
+    subject: 'rollbacks, and the releases before the latest',
     files: [
       'compat/bounded_staleness.',
       'compat/cluster_version.',
@@ -23,6 +23,7 @@ export const nightlyParts = {
       'compat/mirror.',
       'compat/older_upgrades.',
       'compat/placement_recovery.',
+      'compat/rollback.',
       'compat/stored_data_317fdd80.',
       'compat/stored_data_4643a14e.',
       'compat/wire_version1.',
@@ -44,13 +45,22 @@ export const nightlyParts = {
       'tools/salvage/crashes.',
     ],
   },
+  recovery: {
+    subject: 'the large scenario, and the recovery from lost or copied disks',
+    files: [
+      ...['scenario', 'accelerator', 'copied_directory', 'placement_recovery', 'recover', 'repair_time'].map(
+        (name) => `cluster/${name}.`,
+      ),
+      'tools/salvage/salvage.',
+    ],
+  },
   contract: {
-    subject: 'the guarantees of all clients and frontends, with TLS',
-    files: ['contract/tls.'],
+    subject: 'the guarantees of all clients and frontends, with TLS and without',
+    files: ['contract/', 'clients/mixed.'],
   },
   tools: {
     subject: 'the benchmarks, the playground and the dashboard',
-    files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/diagnosis.'],
+    files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/'],
   },
   commands: {
     subject: 'further tests of the command, backups and mirrors',

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [runtimes, harper, releases, faults, contract, tools, commands, load, seeds, seeds2, random]
+        part: [runtimes, harper, releases, faults, recovery, contract, tools, commands, load, seeds, seeds2, random]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -6,6 +6,7 @@ import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtua
 import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { SimCluster } from '../sim/cluster.js';
 import { parseLabels } from './support/labels.js';
+import { variants } from '../support/rounds.js';
 
 const shards = 24;
 const twoSites = 'leader: [{ zone: a }, { zone: b }], never_lead: { zone: tie }';
@@ -72,7 +73,7 @@ async function start(t: Test, zones: string, policy = twoSites, seed = 1) {
   };
 }
 
-for (const zones of ['a b tie', 'a a b b tie', 'a c b c tie']) {
+for (const zones of variants(['a b tie', 'a a b b tie', 'a c b c tie'])) {
   for (const fault of ['kill', 'partition'] as const) {
     for (const isIdle of [true, false]) {
       void t.test(`the fallback wins every election: zones ${zones}, ${fault}, idle ${isIdle}`, async (t) => {

@@ -28,6 +28,7 @@ import { call } from '../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { anyKeys } from './support/watching_client.js';
 import { testDirectory } from '../support/test_directory.js';
+import { furtherTest } from '../support/rounds.js';
 
 const clusterId = 4711;
 
@@ -246,7 +247,8 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   await known.server.close();
 });
 
-t.test(
+furtherTest(
+  t,
   'a store keeps running if a remembered address now belongs to another cluster, and does not use it',
   async (t) => {
     const calls: string[] = [];

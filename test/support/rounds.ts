@@ -9,6 +9,9 @@ export const hasAllRounds = process.env['ALL_ROUNDS'] === '1';
 /** Returns how many of `all` seeds or repetitions to run. */
 export const rounds = (all: number): number => (hasAllRounds ? all : Math.ceil(all / 5));
 
+/** Returns the variants of a test to run. The first round has the first variant. */
+export const variants = <T>(all: readonly T[]): readonly T[] => (hasAllRounds ? all : all.slice(0, 1));
+
 /** Adds a test that belongs to the further rounds, because it needs over a second of CPU time. */
 export function furtherTest(t: Test, name: string, body: (t: Test) => unknown): void {
   if (hasAllRounds) void t.test(name, body);

@@ -32,7 +32,7 @@ t.test('every pattern of a nightly part selects a file', async (t) => {
 
 t.test('.ci/run keeps a test of every kind', async (t) => {
   const kinds = [
-    ...['sim/seeds', 'cluster/power_cut', 'cluster/network_partitions', 'cluster/scenario'],
+    ...['sim/seeds', 'cluster/power_cut', 'cluster/network_partitions'],
     ...['clients/go', 'clients/python', 'cluster/api', 'frontends/redis/differential'],
     ...['compat/surface', 'compat/stored_data_6c698baf', 'compat/released_clients', 'cluster/rolling_upgrade'],
     ...['packages/packages', 'packages/git_install'],

@@ -8,7 +8,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
-import { rounds } from '../../support/rounds.js';
+import { furtherTest, rounds } from '../../support/rounds.js';
 
 const small = { segmentBytes: 4096 };
 
@@ -108,7 +108,7 @@ t.test('a torn tail is reported, but is neither truncated nor treated as corrupt
   t.strictSame([...seen].sort(), ['open', 'torn']);
 });
 
-t.test('with any flipped byte, an inspection agrees with recovery and changes nothing', async (t) => {
+furtherTest(t, 'with any flipped byte, an inspection agrees with recovery and changes nothing', async (t) => {
   const disk = new MemoryDisk();
   await (await busyLog(disk)).close();
   let damaged = 0;

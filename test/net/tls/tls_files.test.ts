@@ -12,6 +12,7 @@ import { certificatePaths, writeCertificates } from '../../../src/tools/certific
 import { TlsFiles, TlsFilesError } from '../../../src/net/tls/tls_files.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const runtime = nodeRuntime();
 const directory = testDirectory(t);
@@ -96,7 +97,7 @@ t.test('a revocation takes effect while the own certificate cannot be loaded', a
   t.ok(files.revoked.has(new X509Certificate(leaked)), 'the last valid list stays in use');
 });
 
-t.test('a certificate that is about to expire is reported until it is renewed', async (t) => {
+furtherTest(t, 'a certificate that is about to expire is reported until it is renewed', async (t) => {
   const at = join(directory, 'renewed');
   await writeCertificates({ directory: at, ...subjects });
   const clock = { nowMs: 0, wallMs: Date.now() };

@@ -6,6 +6,7 @@ import { decodeBatchResponse, encodeBatchRequest, OpKind, type WireOp } from '..
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import { MessageMaker } from '../../fuzz/message_maker.js';
 import { StoreWorld } from '../support/store_world.js';
+import { variants } from '../../support/rounds.js';
 
 const frames = 400;
 const opsPerFrame = 8;
@@ -23,7 +24,7 @@ const contents: readonly (readonly [OpKind, string])[] = [
   [OpKind.copy, 'CopyOp'],
 ];
 
-for (const partitioning of [Partitioning.HASH, Partitioning.RANGE]) {
+for (const partitioning of variants([Partitioning.HASH, Partitioning.RANGE])) {
   t.test(`stores respond to any request without crashing (partitioning ${partitioning})`, async (t) => {
     const world = await StoreWorld.start();
     await world.create(world.shard(1, [1, 2, 3], { partitioning }));

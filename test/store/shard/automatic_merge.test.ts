@@ -5,6 +5,7 @@ import { shardSizesDefault } from '../../../placement/planning/planning_settings
 import { set } from '../support/machine_driver.js';
 import { PlannerDriver } from '../support/planner_driver.js';
 import { StoreWorld } from '../support/store_world.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const applied = { applied: true, current: null };
 const bounds = ['', 'b', 'c', 'd', 'e'].map((key) => Buffer.from(key));
@@ -61,7 +62,7 @@ t.test(
   },
 );
 
-t.test('no shards are merged during the cooldown or when merging is disabled', async (t) => {
+furtherTest(t, 'no shards are merged during the cooldown or when merging is disabled', async (t) => {
   for (const change of [{ restMs: 3_600_000 }, { restMs: 0, mergeBytes: 0 }]) {
     const world = await fiveShards(t);
     const driver = new PlannerDriver(world, 3, undefined, { ...shardSizesDefault, perStore: 0, ...change });

@@ -8,6 +8,7 @@ import { del, set } from '../support/machine_driver.js';
 import { PlannerDriver } from '../support/planner_driver.js';
 import type { OpResult } from '../support/store_world.js';
 import { StoreWorld } from '../support/store_world.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const shardId = 1;
 
@@ -126,7 +127,7 @@ t.test('a shard without a leader, and one with a single replica, are unchecked w
   await world.close();
 });
 
-t.test('replicas stay consistent during concurrent writes, a split and leader changes', async (t) => {
+furtherTest(t, 'replicas stay consistent during concurrent writes, a split and leader changes', async (t) => {
   const world = await oneShard();
   const placement = new PlannerDriver(world, 3);
   let stopped = false;

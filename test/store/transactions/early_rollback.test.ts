@@ -5,6 +5,7 @@ import { connectionLockOwnersMax, rollbackRecordsMax } from '../../../store/limi
 import { ConnectionLocks } from '../../../store/transactions/connection_locks.js';
 import { RollbackRecords } from '../../../store/transactions/rollback_records.js';
 import { SimWorld } from '../../client/support/sim_world.js';
+import { furtherTest, variants } from '../../support/rounds.js';
 
 const keys = ['a', 'h', 'z'];
 
@@ -18,10 +19,10 @@ function rollbackCount(world: SimWorld): number {
   return Math.max(...machines.map(({ state, revision }) => state.rollbacks.list(revision).length));
 }
 
-for (const [size, extraKeys] of [
+for (const [size, extraKeys] of variants([
   ['small', 0],
   ['large', 2_000],
-] as const) {
+] as const)) {
   await t.test(`a ${size} commit of a client that dies at any point is atomic and frees its keys early`, async (t) => {
     const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
     const reader = await world.connect();
@@ -53,35 +54,39 @@ for (const [size, extraKeys] of [
   });
 }
 
-await t.test('the commit of a live client that loses one connection at any point is applied once', async (t) => {
-  const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
-  const { rpc } = world.cluster.net;
-  const runtime = world.newProcess();
-  // Each connection has its own name on the network, so that it can be reset alone.
-  const client = await world.connect({ runtime, dial: (address) => rpc.dial(`to-${address}`, runtime)(address) });
-  const mutations = keys.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
-  let commits = 0n;
-  let rollbacks = 0;
-  for (const shardId of world.shardIds()) {
-    for (const delayMs of [0, 1, 2, 3, 4]) {
-      const written = client.write({ mutations });
-      while (lockCount(world) === 0) await world.clock.advance(0.1);
-      await world.clock.advance(delayMs);
-      rpc.drop(`to-${world.leaderOf(shardId).name}`);
-      const result = await world.resolve(written);
-      commits++;
-      await world.clock.advance(1_000);
-      t.equal(lockCount(world), 0);
-      for (const key of keys) {
-        const { value, revision } = must(await world.resolve(client.getEntry(key)), 'a counter');
-        t.strictSame([value.readBigUInt64BE(), revision], [commits, result.ok && result.revision]);
+await furtherTest(
+  t,
+  'the commit of a live client that loses one connection at any point is applied once',
+  async (t) => {
+    const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+    const { rpc } = world.cluster.net;
+    const runtime = world.newProcess();
+    // Each connection has its own name on the network, so that it can be reset alone.
+    const client = await world.connect({ runtime, dial: (address) => rpc.dial(`to-${address}`, runtime)(address) });
+    const mutations = keys.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
+    let commits = 0n;
+    let rollbacks = 0;
+    for (const shardId of world.shardIds()) {
+      for (const delayMs of [0, 1, 2, 3, 4]) {
+        const written = client.write({ mutations });
+        while (lockCount(world) === 0) await world.clock.advance(0.1);
+        await world.clock.advance(delayMs);
+        rpc.drop(`to-${world.leaderOf(shardId).name}`);
+        const result = await world.resolve(written);
+        commits++;
+        await world.clock.advance(1_000);
+        t.equal(lockCount(world), 0);
+        for (const key of keys) {
+          const { value, revision } = must(await world.resolve(client.getEntry(key)), 'a counter');
+          t.strictSame([value.readBigUInt64BE(), revision], [commits, result.ok && result.revision]);
+        }
+        rollbacks = Math.max(rollbacks, rollbackCount(world));
       }
-      rollbacks = Math.max(rollbacks, rollbackCount(world));
     }
-  }
-  t.ok(rollbacks > 0, 'some attempts were rolled back');
-  client.close();
-});
+    t.ok(rollbacks > 0, 'some attempts were rolled back');
+    client.close();
+  },
+);
 
 await t.test('a primary rejects the commit of a transaction that a store has rolled back', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['g', 'm'] });

@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import type { WriteRequest } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { variants } from '../../support/rounds.js';
 
 const set = (key: string) => ({ type: 'set', key, value: 'new' }) as const;
 const write = { mutations: [set('a'), set('b'), set('c'), set('p'), set('z')] };
@@ -51,7 +52,7 @@ const disturbances: Record<string, (world: SimWorld) => Promise<void> | void> = 
   },
 };
 
-for (const [name, disturb] of Object.entries(disturbances)) {
+for (const [name, disturb] of variants(Object.entries(disturbances))) {
   await t.test(`stores complete the commit of a crashed client without any request ${name}`, async (t) => {
     const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
     await commitAndCrash(world, write);

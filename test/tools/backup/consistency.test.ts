@@ -24,7 +24,7 @@ import {
   restoreAndList,
   plainRestore,
 } from './support/backup_rig.js';
-import { furtherTest, rounds } from '../../support/rounds.js';
+import { furtherTest, rounds, variants } from '../../support/rounds.js';
 
 /**
  * Runs `write` after each page that a backup reads. No write follows the last page, so a consistent backup
@@ -48,10 +48,10 @@ async function readFormat(target: BackupTarget, name: string): Promise<unknown> 
   return (JSON.parse(String(await target.get(`backups/${name}.json`))) as { format: unknown }).format;
 }
 
-for (const [kind, keyspace] of [
+for (const [kind, keyspace] of variants([
   ['an ordered', { splitKeys: ['{c}', '{e}'] }],
   ['a hash', { hash: true, shards: 3 }],
-] as const) {
+] as const)) {
   t.test(`full, incremental and resumed backups of ${kind} keyspace are consistent snapshots`, async (t) => {
     const { cluster, saved } = await clusterFor(t, { keyspace });
     const { raw } = await cluster.connect();

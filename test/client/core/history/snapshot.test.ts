@@ -6,7 +6,7 @@ import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { mergeFirstTwo, split, until } from './support.js';
 import { readSnapshotIdleMs } from '../../../../src/base/limits.js';
-import { hasAllRounds } from '../../../support/rounds.js';
+import { hasAllRounds, variants } from '../../../support/rounds.js';
 
 const accounts = Array.from({ length: 10 }, (_, i) => `account/${i}`);
 
@@ -38,10 +38,12 @@ function openSnapshots(world: SimWorld): number {
   return world.cluster.running().reduce((sum, { store }) => sum + store.kv.readSnapshots.count, 0);
 }
 
-for (const [name, keyspace] of Object.entries({
-  ordered: { splitKeys: ['account/3', 'account/6'] },
-  hash: { shards: 4 },
-})) {
+for (const [name, keyspace] of variants(
+  Object.entries({
+    ordered: { splitKeys: ['account/3', 'account/6'] },
+    hash: { shards: 4 },
+  }),
+)) {
   const world = await SimWorld.start(keyspace);
 
   await world.test(t, `${name}: snapshots during transfers have the right total, without history`, async (t, kv) => {

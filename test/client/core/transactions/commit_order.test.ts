@@ -4,6 +4,7 @@ import { commandOpsMax } from '../../../../src/base/limits.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { type OperationOptions, type SkerryClient, SkerryError } from '../../../../src/client/index.js';
 import { SimWorld } from '../../support/sim_world.js';
+import { furtherTest } from '../../../support/rounds.js';
 
 /* One client's writes to a key are applied in call order, whether or not they use two-phase commit. */
 
@@ -46,7 +47,7 @@ function assertAscending(t: Test, revisions: readonly number[][]): void {
   }
 }
 
-t.test('plain and coordinated writes keep their order while locks make commits retry', async (t) => {
+furtherTest(t, 'plain and coordinated writes keep their order while locks make commits retry', async (t) => {
   const { world, client } = await start(t);
   const rival = await world.connect({ timeoutMs: 120_000 });
   t.teardown(() => rival.close());

@@ -5,7 +5,7 @@ import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { collect, once, times } from './support.js';
-import { hasAllRounds } from '../../../support/rounds.js';
+import { hasAllRounds, variants } from '../../../support/rounds.js';
 
 /* The tests run in virtual time, so their timeouts do not depend on the machine's speed. */
 
@@ -94,7 +94,7 @@ test('a transaction that has waited for a key does not repeat its counts while i
   t.equal(Math.round((sentOperations(client) - before) / 100), 6, 'operations per transaction');
 });
 
-for (const clientCount of [1, 3]) {
+for (const clientCount of variants([1, 3])) {
   test(`counts that change while ${clientCount} clients wait are read again, with few extra attempts`, async (t) => {
     const clients = await times(clientCount, () => newClient());
     let attempts = 0;

@@ -4,6 +4,7 @@ import type { Kv } from '../../../../src/client/index.js';
 import { createKv } from '../../../../src/client/kv/kv.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { times } from './support.js';
+import { variants } from '../../../support/rounds.js';
 
 /* Transactions are serializable with and without the contention policy, which only saves work. */
 
@@ -52,7 +53,7 @@ async function measure({ clients, run }: (typeof workloads)[string], usesContent
   return { results: results.flat().sort((a, b) => a - b), sent };
 }
 
-for (const [name, workload] of Object.entries(workloads)) {
+for (const [name, workload] of variants(Object.entries(workloads))) {
   t.test(name, async (t) => {
     const serial = Array.from({ length: transactions }, (_, at) => at);
     const off = await world.resolve(measure(workload, false));

@@ -5,6 +5,7 @@ import { SkerryError } from '../../../../src/client/index.js';
 import { keyspaceName } from '../../../sim/workload.js';
 import { assertThrows } from '../../../support/assertions.js';
 import { SimWorld } from '../../support/sim_world.js';
+import { furtherTest } from '../../../support/rounds.js';
 
 type Changes = AsyncIterableIterator<readonly KeyChange[], undefined, undefined>;
 
@@ -205,7 +206,7 @@ function deletedTwice(received: readonly string[]): string[] {
   });
 }
 
-t.test('after merges a watch has no more parts than there are shards', async (t) => {
+furtherTest(t, 'after merges a watch has no more parts than there are shards', async (t) => {
   const world = await SimWorld.start({});
   const client = await world.connect();
   const writer = await world.connect();
