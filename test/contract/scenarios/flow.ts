@@ -28,16 +28,21 @@ export async function checkUnreadStreams(t: Test, stage: Stage, names: readonly 
   await cast.each('connects', ({ client, key }) => client.run({ op: 'get', key: key('watched') }));
   const { pid } = must(stage.cluster.stores[0], 'a store');
   const beforeMiB = residentMiB(pid);
-  for (let round = 0; round < 12; round++) {
+  // Without a bound, this many streams would take several times the permitted memory.
+  const streams = 48;
+  for (let round = 0; round < streams; round++) {
     // A stream may have to wait for memory, or be rejected.
     for (const { client } of cast.roles) {
       void Promise.allSettled([client.attempt({ op: 'watchPrefix', key: 'wide/' })]);
-      await sleep(70);
+      await sleep(40);
     }
   }
   await sleep(2_000);
   const growthMiB = Math.round(residentMiB(pid) - beforeMiB);
-  t.ok(growthMiB < growthMiBMax, `12 unread streams of each entry point have added ${growthMiB} MiB to the store`);
+  t.ok(
+    growthMiB < growthMiBMax,
+    `${streams} unread streams of each entry point have added ${growthMiB} MiB to the store`,
+  );
   await Promise.allSettled(cast.roles.map(({ client: { worker } }) => (worker.signal?.('SIGKILL'), worker.close())));
   await cast.each('is served afterwards', async ({ name, observer, key }) => {
     const { client } = must(new Cast(t, stage, [name], { keyspace: 'large' }).roles[0], 'a role');
