@@ -218,6 +218,8 @@ export const watchReadsMax = 16;
 export const meteredWatchScansMax = 2;
 /** The page size of these scans. */
 export const watchPageRows = 500;
+/** The parts of a watch that open in one turn of the event loop. All at once would stall it for seconds. */
+export const watchOpensPerTurnMax = 256;
 export const watchKeysMax = 65_536;
 /** The minimum TTL of a lease. A shorter lease would expire during every Raft election. */
 export const leaseTtlMsMin = 1_000;

@@ -4,7 +4,7 @@ import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange }
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
 import { abortedError, invalidArgument, SkerryError } from '../../errors.js';
-import { meteredWatchScansMax, watchKeysMax, watchReadsMax } from '../../limits.js';
+import { meteredWatchScansMax, watchKeysMax, watchOpensPerTurnMax, watchReadsMax } from '../../limits.js';
 import type { BufferMeter } from '../raw_types.js';
 import { encodedRange } from '../router/range_scan.js';
 import type { WatchFeed } from './watch_feed.js';
@@ -64,7 +64,11 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   readonly #calls: { readonly resolve: (result: Next) => void; readonly reject: (error: Error) => void }[] = [];
   #isDeliveryScheduled = false;
   #reading = 0;
-  readonly #readers: (() => void)[] = [];
+  /** The parts that wait to scan. The second list is reversed, because shift() copies a long array. */
+  #laterReaders: (() => void)[] = [];
+  #nextReaders: (() => void)[] = [];
+  #opensLeft = watchOpensPerTurnMax;
+  #openingTurn: Promise<void> | null = null;
 
   constructor(core: ClientCore, subject: WatchSubject, waitTimeoutMs: number, meter?: BufferMeter) {
     this.core = core;
@@ -125,13 +129,24 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     }
   }
 
+  turnToOpen(): Promise<void> | null {
+    if (this.#opensLeft === 0) {
+      this.#opensLeft = watchOpensPerTurnMax;
+      const previous = this.#openingTurn ?? Promise.resolve();
+      this.#openingTurn = previous.then(() => new Promise((resolve) => this.core.runtime.nextTurn(resolve)));
+    }
+    this.#opensLeft--;
+    return this.#openingTurn;
+  }
+
   async withScanPermit<Result>(read: () => Promise<Result>): Promise<Result> {
-    if (this.#reading >= this.#readsMax) await new Promise<void>((resolve) => this.#readers.push(resolve));
+    if (this.#reading >= this.#readsMax) await new Promise<void>((resolve) => this.#laterReaders.push(resolve));
     else this.#reading++;
     try {
       return await read();
     } finally {
-      const next = this.#readers.shift();
+      if (this.#nextReaders.length === 0) [this.#nextReaders, this.#laterReaders] = [this.#laterReaders.reverse(), []];
+      const next = this.#nextReaders.pop();
       if (next === undefined) this.#reading--;
       else next();
     }

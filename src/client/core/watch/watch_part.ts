@@ -41,6 +41,8 @@ export interface PartHost {
   put(changes: readonly KeyChange[]): Promise<void>;
   /** Like put(), but notifies the feed when the consumer has taken the changes. */
   deliver(changes: readonly KeyChange[], feed: WatchFeed): void;
+  /** Resolves when a part may open its watch. Returns null if it may do so at once. */
+  turnToOpen(): Promise<void> | null;
   /** Runs `read` within the limit on concurrent scans. */
   withScanPermit<Result>(read: () => Promise<Result>): Promise<Result>;
   /** Reports that a part has delivered its initial state. */
@@ -96,6 +98,9 @@ export class WatchPart {
     const { core, waitTimeoutMs } = this.#host;
     let failures = 0;
     while (!this.#isClosed()) {
+      const turn = this.#host.turnToOpen();
+      if (turn !== null) await turn;
+      if (this.#isClosed()) return;
       try {
         const opened = await this.#open();
         failures = 0;
@@ -220,6 +225,7 @@ export class WatchPart {
    * the rows must be rescanned. Otherwise returns null.
    */
   async #read(feed: WatchFeed, since: number): Promise<number | null> {
+    if (feed.isClosed) return null;
     const unseen = new Set(this.#known.keys());
     let rescanFrom: number | null = null;
     for await (const rows of this.#pages()) {

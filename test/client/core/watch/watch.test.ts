@@ -1,7 +1,9 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import { ClientCore } from '../../../../src/client/core/client_core.js';
 import type { KeyChange } from '../../../../src/client/index.js';
 import { SkerryError } from '../../../../src/client/index.js';
+import { watchOpensPerTurnMax } from '../../../../src/client/limits.js';
 import { keyspaceName } from '../../../sim/workload.js';
 import { assertThrows } from '../../../support/assertions.js';
 import { SimWorld } from '../../support/sim_world.js';
@@ -326,5 +328,25 @@ t.test('a watch ends when its keyspace is dropped', async (t) => {
   await world.admin((admin) => admin.dropKeyspace(keyspaceName));
   await world.resolve(all.done);
   t.equal(all.problem, 'KEYSPACE_NOT_FOUND');
+  client.close();
+});
+
+t.test('a watch of many keys opens them over several turns, and reads none after its end', async (t) => {
+  const world = await SimWorld.start({ splitKeys: ['m'] });
+  const client = await world.connect();
+  const keys = Array.from({ length: 2 * watchOpensPerTurnMax + 1 }, (_, at) => `key ${at}`);
+  const submissions = t.capture(ClientCore.prototype, 'submit', Reflect.get(ClientCore.prototype, 'submit'));
+  const whole = new Consumer(client.watch(keys));
+  t.equal(submissions().length, watchOpensPerTurnMax);
+  await world.clock.advance(2_000);
+  t.equal(whole.take().length, keys.length);
+
+  const unread = client.watch(keys);
+  await world.resolve(unread.next());
+  await world.clock.advance(2_000);
+  submissions();
+  await unread.return?.();
+  await world.clock.advance(100);
+  t.equal(submissions().length, 0);
   client.close();
 });
