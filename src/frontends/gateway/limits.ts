@@ -38,6 +38,11 @@ export const lockValueBytesMax = 64 * 1024;
  */
 export const renewalWaitShare = 0.1;
 export const renewalWaitMsMax = 1_000;
+/**
+ * A caller confirms regularly once it has sent this many confirmations in a row, over at least `spanShare` of
+ * the TTL, and without a gap of more than `gapShare`. A burst before a long task therefore does not count.
+ */
+export const regularConfirmations = { count: 3, spanShare: 0.25, gapShare: 0.5 } as const;
 
 export const idempotencyKeyBytesMax = 256;
 /** How long the response to a write with an idempotency key is kept. */

@@ -7,7 +7,7 @@ import { type Lock, resumeLock, takeLock } from '../../client/recipes/locks/lock
 import type { AcquireLock, LockRequest, LockResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
-import { lockValueBytesMax, renewalWaitMsMax, renewalWaitShare, streamOpenMs } from './limits.js';
+import { lockValueBytesMax, regularConfirmations, renewalWaitMsMax, renewalWaitShare, streamOpenMs } from './limits.js';
 import type { ResponseStream } from './response_stream.js';
 import { decodeLockName } from './write_plan.js';
 
@@ -19,8 +19,8 @@ import { decodeLockName } from './write_plan.js';
  * Otherwise it leaves the lock to expire, which also lets the caller resume it at another store.
  *
  * An open stream does not show that its caller is working either: a proxy or the caller's gRPC library may be
- * answering the pings. With `will_confirm`, the lock is therefore renewed only by confirmations. Other
- * callers may confirm rarely or never, so the store renews their locks.
+ * answering the pings. Only confirmations therefore renew the lock of a caller that has set `will_confirm`
+ * or confirms regularly. The store renews the locks of callers that confirm rarely or never.
  */
 export async function* holdLock(
   call: GatewayCall,
@@ -37,6 +37,7 @@ export async function* holdLock(
   const token = revisionNumber(lock.token);
   let isPromised = first.value.resumeToken !== 0;
   if (first.value.willConfirm) lease.stopRenewing();
+  const isRegular = observeConfirmations(lease.ttl);
   const lose = (): void => call.abort(lostError((lock.signal.reason as Error).message));
   lock.signal.addEventListener('abort', lose);
   try {
@@ -49,6 +50,7 @@ export async function* holdLock(
       }
       isPromised = request.$case === 'confirm';
       if (!isPromised) return;
+      if (isRegular(scope.runtime.nowMs())) lease.stopRenewing();
       await within(scope.runtime, Math.min(lease.ttl * renewalWaitShare, renewalWaitMsMax), lease.renewIfDue());
       call.signal.throwIfAborted();
       yield { token, validForMs: Math.floor(lease.remainingMs), heartbeat: false };
@@ -58,6 +60,18 @@ export async function* holdLock(
     if (isPromised) lease.abandon();
     else await lock.release();
   }
+}
+
+/** Returns a function that records a confirmation, and says whether the caller now confirms regularly. */
+function observeConfirmations(ttlMs: number): (nowMs: number) => boolean {
+  const { count, spanShare, gapShare } = regularConfirmations;
+  let series = { count: 0, firstMs: 0, lastMs: -Infinity };
+  return (nowMs) => {
+    if (nowMs - series.lastMs > ttlMs * gapShare) series = { count: 0, firstMs: nowMs, lastMs: nowMs };
+    series.count++;
+    series.lastMs = nowMs;
+    return series.count >= count && nowMs - series.firstMs >= ttlMs * spanShare;
+  };
 }
 
 async function acquire(call: GatewayCall, scope: Scope, request: AcquireLock): Promise<Lock> {

@@ -204,6 +204,24 @@ t.test('without will_confirm, the store also renews a lock that was confirmed or
   t.equal(await resumed.send('release'), null);
 });
 
+t.test('without will_confirm, regular confirmations take over the renewal, and others do not', async (t) => {
+  const ttlMs = 8_000;
+  const confirmEvery = async (name: string, gapMs: number): Promise<ReturnType<typeof first.lock>> => {
+    const stream = first.lock(name, { ttlMs });
+    await stream.token();
+    for (let count = 0; count < 4; count++) {
+      await cluster.advance(gapMs);
+      await stream.send('confirm');
+    }
+    return stream;
+  };
+  const others = [await confirmEvery('burst', 1), await confirmEvery('rare', 0.6 * ttlMs)];
+  const regular = await confirmEvery('regular', ttlMs / 8);
+  await cluster.advance(ttlMs + 1);
+  await assertRejects(t, regular.next(), lost);
+  for (const stream of others) t.equal(await stream.send('release'), null);
+});
+
 t.test('heartbeats begin a stream, fill its silence, and end when a lock is acquired', async (t) => {
   const own = await kv.lock('job');
   const heartbeatMs = 5_000;

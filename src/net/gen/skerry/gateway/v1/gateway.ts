@@ -365,7 +365,7 @@ export interface AcquireLock {
   resumeToken: number;
   /**
    * If true, only `confirm` renews the lock. Set it if the caller confirms regularly, also with `resume_token`.
-   * Otherwise the store renews the lock, and a caller that freezes behind a proxy keeps it.
+   * Otherwise the store renews the lock until it has seen regular confirmations, even if the caller has frozen.
    */
   willConfirm: boolean;
   /** If not 0, the interval of heartbeats in milliseconds until the lock is acquired. See Gateway. */
