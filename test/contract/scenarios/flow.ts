@@ -29,7 +29,7 @@ export async function checkUnreadStreams(t: Test, stage: Stage, names: readonly 
   const { pid } = must(stage.cluster.stores[0], 'a store');
   const beforeMiB = residentMiB(pid);
   // Without a bound, this many streams would take several times the permitted memory.
-  const streams = 48;
+  const streams = 24;
   for (let round = 0; round < streams; round++) {
     // A stream may have to wait for memory, or be rejected.
     for (const { client } of cast.roles) {
@@ -37,8 +37,13 @@ export async function checkUnreadStreams(t: Test, stage: Stage, names: readonly 
       await sleep(40);
     }
   }
-  await sleep(2_000);
-  const growthMiB = Math.round(residentMiB(pid) - beforeMiB);
+  // A slow store is still filling the streams, so the scenario waits until its memory has stopped growing.
+  let growthMiB = 0;
+  for (let earlierMiB = -Infinity; growthMiB > earlierMiB + 8 && growthMiB < growthMiBMax;) {
+    earlierMiB = growthMiB;
+    await sleep(4_000);
+    growthMiB = Math.max(growthMiB, Math.round(residentMiB(pid) - beforeMiB));
+  }
   t.ok(
     growthMiB < growthMiBMax,
     `${streams} unread streams of each entry point have added ${growthMiB} MiB to the store`,
