@@ -189,6 +189,11 @@ export const nodeTtlMs = 30_000;
 export const nodeRenewalMs = 10_000;
 /** The timeout for forwarding a message to another store, and the backoff after a failure. */
 export const peerTimeoutMs = 3_000;
+/**
+ * How long a batch waits in total for other stores to count the receivers of its messages. Its slots are busy
+ * meanwhile, so this is far below peerTimeoutMs, but above a round trip between continents.
+ */
+export const receiversWaitMsMax = 500;
 /** The client ids of a store begin after its own id times this number, so that they differ between stores. */
 export const clientIdsPerStore = 10 ** 10;
 /**

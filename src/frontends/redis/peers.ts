@@ -1,13 +1,18 @@
 import type { Socket } from 'node:net';
 import type { Logger } from '../../base/logger.js';
-import type { Runtime, TimerHandle } from '../../base/runtime.js';
+import { type Runtime, type TimerHandle, within } from '../../base/runtime.js';
 import type { TlsDialler } from '../../net/tls/tls_dialler.js';
 import { dial } from '../../net/transport/port/host_port.js';
-import { peerTimeoutMs, unreadBytesMax } from './limits.js';
+import { peerTimeoutMs, receiversWaitMsMax, unreadBytesMax } from './limits.js';
 import type { Nodes } from './nodes.js';
 
 /** The internal command that stores send to each other's Redis ports. Its reply is a status with JSON. */
 export const peerCommand = 'SKERRY.PEER';
+
+/** The time that the requests of one batch may still wait for replies. */
+export interface WaitBudget {
+  leftMs: number;
+}
 
 /** A connection to another store's Redis port. Replies arrive in request order. */
 class Link {
@@ -85,6 +90,8 @@ export class Peers {
   /** Keyed by address. */
   readonly #links = new Map<string, Link>();
   readonly #lostAtMs = new Map<string, number>();
+  /** The addresses of the stores that have missed receiversWaitMsMax, and not replied in time since. */
+  readonly #late = new Set<string>();
   #isClosed = false;
 
   constructor(
@@ -101,18 +108,50 @@ export class Peers {
 
   /** Sends a request to all other stores and returns the replies of those that are reachable. */
   async sendRequest(args: readonly (string | Buffer)[]): Promise<unknown[]> {
-    const own = this.#nodes.own.storeId;
-    const others = this.#nodes.all().filter(({ storeId }) => storeId !== own);
-    if (others.length === 0) return [];
-    const request = encodeRequest([peerCommand, ...args]);
-    const links = others.flatMap(({ address }) => this.#linkTo(address) ?? []);
-    const replies = await Promise.all(links.map((link) => link.sendRequest(request)));
+    const replies = await Promise.all(this.#sendToAll(args).map(({ reply }) => reply));
     return replies.filter((response) => response !== null);
+  }
+
+  /**
+   * Returns only the replies that arrive within the budget, and deducts the wait from it. A store that was
+   * late still gets the request, but is not waited for until it has replied in time again.
+   */
+  async sendWithin(args: readonly (string | Buffer)[], budget: WaitBudget): Promise<unknown[]> {
+    if (budget.leftMs <= 0) return [];
+    const awaited = this.#sendToAll(args).filter(({ address }) => !this.#late.has(address));
+    if (awaited.length === 0) return [];
+    const replies = new Map<string, unknown>();
+    const startMs = this.#runtime.nowMs();
+    const arriving = awaited.map(async ({ address, reply }) => replies.set(address, await reply));
+    const isComplete = (await within(this.#runtime, budget.leftMs, Promise.all(arriving))) !== null;
+    // A store that had only the rest of a budget is not to blame.
+    if (budget.leftMs >= receiversWaitMsMax)
+      for (const { address } of awaited) if (!replies.has(address)) this.#late.add(address);
+    budget.leftMs = isComplete ? budget.leftMs - (this.#runtime.nowMs() - startMs) : 0;
+    return [...replies.values()].filter((response) => response !== null);
   }
 
   close(): void {
     this.#isClosed = true;
     for (const link of this.#links.values()) link.close();
+  }
+
+  #sendToAll(args: readonly (string | Buffer)[]): { readonly address: string; readonly reply: Promise<unknown> }[] {
+    const own = this.#nodes.own.storeId;
+    const others = this.#nodes.all().filter(({ storeId }) => storeId !== own);
+    if (others.length === 0) return [];
+    const request = encodeRequest([peerCommand, ...args]);
+    const sentAtMs = this.#runtime.nowMs();
+    return others.flatMap(({ address }) => {
+      const link = this.#linkTo(address);
+      if (link === null) return [];
+      const reply = link.sendRequest(request).then((response) => {
+        if (this.#runtime.nowMs() - sentAtMs >= receiversWaitMsMax) this.#late.add(address);
+        else if (!link.isOver) this.#late.delete(address);
+        return response;
+      });
+      return [{ address, reply }];
+    });
   }
 
   #linkTo(address: string): Link | null {

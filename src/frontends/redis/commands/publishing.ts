@@ -2,8 +2,8 @@ import type { Audience, Channels } from '../channels.js';
 import type { RowTransaction } from '../data/row_transaction.js';
 import type { RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
-import { patternBytesMax, subscriptionsMax } from '../limits.js';
-import type { Peers } from '../peers.js';
+import { patternBytesMax, receiversWaitMsMax, subscriptionsMax } from '../limits.js';
+import type { Peers, WaitBudget } from '../peers.js';
 import { Push, RedisError, type Reply, Several } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
@@ -33,9 +33,11 @@ function sumCounts(replies: readonly unknown[]): number {
 
 /**
  * PUBLISH in transactions and scripts. The message is sent only after their changes are durable, so the reply
- * counts the subscribers beforehand. A batch asks the other stores once for each channel.
+ * counts the subscribers beforehand. A batch asks the other stores once for each channel, and omits
+ * the counts that do not arrive within receiversWaitMsMax in total.
  */
 export function publishingWithin(channels: Channels, peers: Peers): Commands {
+  const budgets = new WeakMap<RowTransaction, WaitBudget>();
   const publishCommand = (where: PublishScope): RedisCommand => {
     const countsByBatch = new WeakMap<RowTransaction, Map<string, number>>();
     return onKey('write', 3, async ({ tx }, args) => {
@@ -44,7 +46,9 @@ export function publishingWithin(channels: Channels, peers: Peers): Commands {
       tx.afterCommit(() => void publish(channels, peers, where, args));
       const counts = countsByBatch.get(tx) ?? new Map<string, number>();
       const name = channel.toString('latin1');
-      const elsewhere = counts.get(name) ?? sumCounts(await peers.sendRequest(['RECEIVERS', where, channel]));
+      const budget = budgets.get(tx) ?? { leftMs: receiversWaitMsMax };
+      budgets.set(tx, budget);
+      const elsewhere = counts.get(name) ?? sumCounts(await peers.sendWithin(['RECEIVERS', where, channel], budget));
       countsByBatch.set(tx, counts.set(name, elsewhere));
       return channels.countReceivers(where, channel) + elsewhere;
     });
