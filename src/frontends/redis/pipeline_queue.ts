@@ -78,6 +78,8 @@ export class PipelineQueue {
       return errors.find((error) => error !== null) ?? null;
     };
     const all = this.#waiting.map(async (waiting) => {
+      // Another probe would only wait for the same shard again.
+      if (waiting.error !== null) return;
       const error = await findError(waiting.rows);
       waiting.error ??= error;
     });

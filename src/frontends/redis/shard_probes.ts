@@ -11,12 +11,12 @@ import { requestMsMax, shardRespondedMsMax } from './limits.js';
  */
 export class ShardProbes {
   readonly #client: Pick<KeyspaceClient, 'shardOf' | 'exists'>;
-  readonly #runtime: Runtime;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
   /** By shard id, the oldest response first. */
   readonly #respondedAtMs = new Map<number, number>();
   readonly #running = new Map<number, Promise<SkerryError | null>>();
 
-  constructor(client: Pick<KeyspaceClient, 'shardOf' | 'exists'>, runtime: Runtime) {
+  constructor(client: Pick<KeyspaceClient, 'shardOf' | 'exists'>, runtime: Pick<Runtime, 'nowMs'>) {
     this.#client = client;
     this.#runtime = runtime;
   }

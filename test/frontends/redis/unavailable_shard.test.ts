@@ -1,11 +1,13 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { SkerryError } from '../../../src/client/index.js';
 import { distinctSlots, keyRow } from '../../../src/frontends/redis/data/rows.js';
+import { shardRespondedMsMax } from '../../../src/frontends/redis/limits.js';
 import { PipelineQueue } from '../../../src/frontends/redis/pipeline_queue.js';
 import { RedisError, type Reply } from '../../../src/frontends/redis/protocol/reply.js';
+import { ShardProbes } from '../../../src/frontends/redis/shard_probes.js';
 import type { SlotQueues, Task } from '../../../src/frontends/redis/slot_queues.js';
 import { queuesFor, redisFor } from './support.js';
 
@@ -56,8 +58,24 @@ function withLostShard(state: { isDown: boolean; probes: number }): (client: Key
   };
 }
 
+type Queues = Pick<SlotQueues, 'submit' | 'probes'>;
+
+/** The probes have a clock of their own, which advances only by `commandMs` for each finished command. */
+async function startQueues(t: Test, state: { isDown: boolean; probes: number }, commandMs = 0): Promise<Queues> {
+  const { queues, client } = await queuesFor(t, withLostShard(state));
+  let nowMs = 0;
+  const submit = (task: Task): void => {
+    const settle: Task['settle'] = (reply) => {
+      nowMs += commandMs;
+      task.settle(reply);
+    };
+    queues.submit({ ...task, settle });
+  };
+  return { submit, probes: new ShardProbes(withLostShard(state)(client), { nowMs: () => nowMs }) };
+}
+
 /** Each command increments its key. */
-async function sendPipeline(queues: SlotQueues, id: number, names: readonly string[]): Promise<unknown[]> {
+async function sendPipeline(queues: Queues, id: number, names: readonly string[]): Promise<unknown[]> {
   const queue = new PipelineQueue(queues, nodeRuntime(), id);
   const replies = names.map((name) => {
     const keys = [Buffer.from(name)];
@@ -73,16 +91,21 @@ async function sendPipeline(queues: SlotQueues, id: number, names: readonly stri
   return (await Promise.all(replies)).map((reply) => (reply instanceof RedisError ? reply.message : reply));
 }
 
-t.test('only the commands for an unavailable shard fail, and they share one timeout', async (t) => {
-  const state = { isDown: true, probes: 0 };
-  const { queues } = await queuesFor(t, withLostShard(state));
-  const failed = 'CLUSTERDOWN timed out';
-  t.strictSame(await sendPipeline(queues, 1, ['a', 'lost', 'a', 'lost too', 'a']), [1, failed, 2, failed, 3]);
-  t.equal(state.probes, 1);
-});
+for (const commandMs of [0, shardRespondedMsMax + 1]) {
+  t.test(
+    `only the commands for an unavailable shard fail, in one timeout, if others take ${commandMs} ms`,
+    async (t) => {
+      const state = { isDown: true, probes: 0 };
+      const queues = await startQueues(t, state, commandMs);
+      const failed = 'CLUSTERDOWN timed out';
+      t.strictSame(await sendPipeline(queues, 1, ['a', 'lost', 'a', 'lost too', 'a']), [1, failed, 2, failed, 3]);
+      t.equal(state.probes, 1);
+    },
+  );
+}
 
 t.test('a shard that fails after its probe does not fail the other commands of its batch', async (t) => {
-  const { queues } = await queuesFor(t, withLostShard({ isDown: false, probes: 0 }));
+  const queues = await startQueues(t, { isDown: false, probes: 0 });
   const replies = await Promise.all([sendPipeline(queues, 1, ['lost', 'a']), sendPipeline(queues, 2, ['a', 'b'])]);
   t.strictSame(
     [replies[0][0], [replies[0][1], replies[1][0]].sort(), replies[1][1]],
