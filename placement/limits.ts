@@ -333,6 +333,11 @@ export const snapshotBytesPerSecondMin: number = 64 * 1024;
 export const reconnectGraceMs = 1_000;
 /** A link between running stores is reported once it has failed for this long, which takes several probes. */
 export const linkFailureMs = 4_000;
+/**
+ * While its Raft connection works, a failing link counts against a store only after this time. Probes queue
+ * with the TLS handshakes of clients, so they also fail during a storm of connections.
+ */
+export const connectedLinkFailureMs = 60_000;
 /** The health issues of one kind that are listed. The others are only counted. */
 export const listedIssuesMax = 5;
 

@@ -125,12 +125,11 @@ export class ClusterView {
   get links(): StoreLinks {
     if (this.#links !== null) return this.#links;
     const observations = new Map<number, LinkObservation>();
-    for (const [storeId, { report, atMs }] of this.#observations) {
-      const { links } = report;
-      if (links !== undefined && this.isReachable(storeId) && !this.isDown(storeId))
-        observations.set(storeId, { links, atMs });
+    const live = [...this.#observations].filter(([storeId]) => this.isReachable(storeId) && !this.isDown(storeId));
+    for (const [storeId, { report, atMs }] of live) {
+      if (report.links !== undefined) observations.set(storeId, { links: report.links, atMs });
     }
-    return (this.#links = new StoreLinks(observations));
+    return (this.#links = new StoreLinks(observations, live.length));
   }
 
   setTime(nowMs: number): void {

@@ -1,5 +1,5 @@
 import type { LinkReport } from '../../src/net/gen/skerry/v1/placement.js';
-import { linkFailureMs } from '../limits.js';
+import { connectedLinkFailureMs, linkFailureMs } from '../limits.js';
 
 /** A store cannot open a connection to another one, although both are running. */
 export interface BrokenLink {
@@ -23,9 +23,12 @@ export class StoreLinks {
   /** The broken links by the store at which they end. */
   readonly broken = new Map<number, BrokenLink[]>();
   readonly #observations: ReadonlyMap<number, LinkObservation>;
+  readonly #unreachable: ReadonlySet<number>;
 
-  constructor(observations: ReadonlyMap<number, LinkObservation>) {
+  /** `liveStores` also counts the stores that send no link report. */
+  constructor(observations: ReadonlyMap<number, LinkObservation>, liveStores: number) {
     this.#observations = observations;
+    const failures = new Map<number, number>();
     for (const [fromStoreId, from] of observations) {
       for (const { storeId: toStoreId, failingMs, reason } of from.links.failed) {
         const to = observations.get(toStoreId);
@@ -33,17 +36,23 @@ export class StoreLinks {
         // Only the time counts in which the target is known to have run. Otherwise a restart or a pause
         // would look like a network fault.
         const sinceMs = Math.max(from.atMs - failingMs, to.atMs - to.links.steadyMs);
-        if (Math.min(from.atMs, to.atMs) - sinceMs < linkFailureMs) continue;
+        const brokenMs = Math.min(from.atMs, to.atMs) - sinceMs;
+        if (brokenMs < linkFailureMs) continue;
+        if (brokenMs >= connectedLinkFailureMs || !isConnectedTo(from.links, toStoreId))
+          failures.set(toStoreId, (failures.get(toStoreId) ?? 0) + 1);
         const links = this.broken.get(toStoreId) ?? [];
         links.push({ fromStoreId, toStoreId, reason });
         this.broken.set(toStoreId, links);
       }
     }
+    const unreachable = [...failures].filter(([, count]) => 2 * count > liveStores - 1).map(([storeId]) => storeId);
+    // In a partition without a majority, no store is a better choice, and each side must still move leaders.
+    this.#unreachable = new Set(unreachable.length < liveStores ? unreachable : []);
   }
 
-  /** Whether most of the other stores cannot connect to this one. */
+  /** Whether most of the other stores cannot connect to this one, and some store is better off. */
   isUnreachable(storeId: number): boolean {
-    return 2 * (this.broken.get(storeId)?.length ?? 0) > Math.max(0, this.#observations.size - 1);
+    return this.#unreachable.has(storeId);
   }
 
   /** Whether one store is not known to be unable to send a replica to the other, even for a moment. */

@@ -22,7 +22,7 @@ const effects = [
   /^shard \d+: .*; the shard has no reachable leader$/,
 ];
 const keys = ['a', 'h', 'p', 'x'];
-const readsMax = 120;
+const readsMax = 200;
 /** The cause must stay first for this many reads in a row, which is longer than any delay of a finding. */
 const stableReads = 16;
 
@@ -58,7 +58,7 @@ const stopped = /^store 2 at \S+ has not reported for \d+ s: start it again, or 
 const memberStopped = /^placement member \d at \S+ does not respond: start it again, or check the network$/;
 const linkOneTwo = /^store (1 cannot reach store 2|2 cannot reach store 1) at \S+ \(no response within \d+ ms\)/;
 const unreachable = (id: number): RegExp => new RegExp(`^store ${id} at \\S+ is unreachable from stores \\d, \\d \\(`);
-const oneLinkTo = (id: number): RegExp => new RegExp(`^store \\d cannot reach store ${id} at `);
+const oneLinkTo = (id: number): RegExp => new RegExp(`^stores? \\d(, \\d)? cannot reach store ${id} at `);
 
 const faults: Readonly<Record<string, Fault>> = {
   'a killed store': { inject: (whole) => storeWithId(whole, 2).kill(), cause: stopped },
