@@ -1,7 +1,13 @@
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.js';
 import type { LogBatch, LoggedChange } from '../../client/index.js';
-import type { LineageFork, LineageMark, MirrorLineage } from '../../net/gen/skerry/v1/mirror.js';
+import {
+  type LineageFork,
+  type LineageMark,
+  type MirrorLineage,
+  type MirrorRecord,
+  MirrorRole,
+} from '../../net/gen/skerry/v1/mirror.js';
 import { lineageCheckBytes, lineageMarkSpacing } from './limits.js';
 import { changeBytes } from './read_ahead.js';
 
@@ -78,6 +84,22 @@ export async function findFork(log: SourceLog, lineage: MirrorLineage): Promise<
     else return { after: mark === last ? 0 : mark.revision, upTo };
   }
   return { after: 0, upTo };
+}
+
+/**
+ * Returns the change of a record that stores a fork. Cluster version 6 drops the lineage, so the fork is also
+ * stored in fields that it keeps: a standby has no other use for `consistentAt`, and a damaged copy starts over.
+ */
+export function markFork({ role }: MirrorRecord, lineage: MirrorLineage, fork: LineageFork): Partial<MirrorRecord> {
+  const mark = role === MirrorRole.STANDBY ? { consistentAt: fork.upTo } : { isDamaged: true };
+  return { ...mark, lineage: { ...lineage, fork } };
+}
+
+/** Returns the fork that markFork() has stored, if any. */
+export function readFork(record: MirrorRecord | undefined): LineageFork | undefined {
+  if (record === undefined) return undefined;
+  const isMarked = record.role !== MirrorRole.COPYING && record.consistentAt > 0;
+  return record.lineage?.fork ?? (isMarked ? { after: 0, upTo: record.consistentAt } : undefined);
 }
 
 /** Whether the available log has a change in a range of revisions. */

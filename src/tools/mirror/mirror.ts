@@ -4,7 +4,7 @@ import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
-import { compareClaims, describePeer, fencedReason, isStandby } from '../../model/mirror_state.js';
+import { compareClaims, compareRecords, describePeer, fencedReason, isStandby } from '../../model/mirror_state.js';
 import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { LogHold } from '../backup/change_log.js';
 import { isDropped } from '../backup/copy_keyspace.js';
@@ -112,6 +112,8 @@ class Mirror {
   /** The client of the standby for the next attempt, if one is open already. */
   #client: KeyspaceClient | null;
   #lastClaim: MirrorClaim | undefined;
+  /** The record at the end of the last attempt. Below cluster version 7, only this copy has the lineage. */
+  #lastRecord: MirrorRecord | undefined;
   /** The last known record, once the standby is known to belong to this source. */
   #record: MirrorRecord | null = null;
   /** Keeps the changes that are made during a copy, however long it takes. */
@@ -233,6 +235,7 @@ class Mirror {
       signal.removeEventListener('abort', stop);
       claim.end();
       await Promise.all(loops);
+      if (claim.record.lineage !== undefined) this.#lastRecord = claim.record;
       if (isStandby(claim.record) && this.#record !== null) this.#record = claim.record;
       if (signal.aborted) await claim.release();
     }
@@ -245,7 +248,11 @@ class Mirror {
       this.#log(`standby ${name} cannot continue from its cursor, and is copied again`);
       await claim.publish(newCopyRecord(this.#source));
     } else if (!isStandby(claim.record)) await adopt(claim, this.#source, name);
-    else if (!claim.found.isUniform) await claim.publish({});
+    else {
+      const isUnchanged = compareRecords(claim.record, this.#lastRecord) === 0;
+      const lineage = claim.record.lineage ?? (isUnchanged ? this.#lastRecord?.lineage : undefined);
+      if (!claim.found.isUniform || lineage !== claim.record.lineage) await claim.publish({ lineage });
+    }
     this.#record = claim.record;
     await this.#source.cut(claim.signal);
   }

@@ -4,6 +4,7 @@ import { SkerryError } from '../../client/index.js';
 import { describePeer, incompleteReason, isStandby } from '../../model/mirror_state.js';
 import { type LineageFork, type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { revisionText } from '../../net/wire/row_codec.js';
+import { readFork } from './lineage.js';
 import type { MirrorSource } from './source.js';
 
 /** Decides whether two keyspaces may be a source and its standby. A failed check has changed nothing. */
@@ -114,7 +115,8 @@ export function findGap(
   { record, hasRecoveredShard }: MirrorState,
   name: string,
 ): MirrorRefusal | null {
-  if (record?.lineage?.fork !== undefined) return forkRefusal(record.lineage.fork, name);
+  const fork = readFork(record);
+  if (fork !== undefined) return forkRefusal(fork, name);
   if (hasRecoveredShard) {
     const problem = `standby ${name} may have lost entries in an unsafe recovery`;
     return new MirrorRefusal('STANDBY_DAMAGED', `${problem}: ${resetRemedy}`);

@@ -1,6 +1,7 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import { describePeer, isStandby } from '../../model/mirror_state.js';
 import { type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { readFork } from './lineage.js';
 import { describeFork, formatTime } from './pair_checks.js';
 import type { Promotion } from './promote.js';
 
@@ -12,7 +13,7 @@ import type { Promotion } from './promote.js';
 /** Whether the standby's entries are known to come from one history of its source. */
 export function classifyLineage(record: MirrorRecord | undefined): 'verified' | 'unknown' | 'forked' | null {
   if (record?.role !== MirrorRole.STANDBY && record?.role !== MirrorRole.PROMOTED) return null;
-  if (record.lineage?.fork !== undefined) return 'forked';
+  if (readFork(record) !== undefined) return 'forked';
   return record.lineage?.isPartial === false ? 'verified' : 'unknown';
 }
 
@@ -38,7 +39,7 @@ export function describeLoss({ peer, completeAtMs }: MirrorRecord): string {
 /** The reasons why a standby may differ from its source even before the time up to which it is complete. */
 export function listDoubts(record: MirrorRecord): string[] {
   const doubts = record.isDamaged ? ['earlier entries may be missing too, because of an unsafe recovery'] : [];
-  const fork = record.lineage?.fork;
+  const fork = readFork(record);
   if (fork !== undefined) doubts.push(`the keyspace has forked from its source: ${describeFork(fork)}`);
   if (classifyLineage(record) === 'unknown') {
     const cause = 'it was mirrored by release 0.3.0 or below cluster version 7';

@@ -2,7 +2,7 @@ import { SkerryError } from '../../client/index.js';
 import { type MirrorLineage, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import type { KeyspaceClaim } from './claim.js';
 import { lineageChecksMax } from './limits.js';
-import { findFork, startLineage } from './lineage.js';
+import { findFork, markFork, startLineage } from './lineage.js';
 import { forkRefusal } from './pair_checks.js';
 import type { MirrorSource } from './source.js';
 
@@ -30,12 +30,12 @@ export async function verifyLineage(claim: KeyspaceClaim, source: MirrorSource):
     const lineage = stored ?? (await startLineage(log, cursor, true));
     const fork = stored === undefined ? null : await findFork(log, stored);
     if (source.client.mirror.connectionsOpened !== connections) continue;
-    if (stored === undefined || fork !== null)
-      await claim.commit([], { lineage: { ...lineage, fork: fork ?? undefined } });
     if (fork === null) {
+      if (stored === undefined) await claim.commit([], { lineage });
       verifiedAt.set(claim, connections);
       return lineage;
     }
+    await claim.commit([], markFork(claim.record, lineage, fork));
     if (role === MirrorRole.STANDBY) throw forkRefusal(fork, claim.client.mirror.toPeer().name);
     throw new SkerryError('FAILED_PRECONDITION', 'the source went back to an older copy', { retryable: true });
   }

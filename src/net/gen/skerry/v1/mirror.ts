@@ -70,7 +70,10 @@ export interface MirrorRecord {
   completeAtMs: number;
   /** While copying: the encoded key at which the copy continues. Absent once all entries have been copied. */
   copyFrom?: Uint8Array | undefined;
-  /** While copying: the entries are consistent when the cursor reaches this revision. */
+  /**
+   * While copying: the entries are consistent when the cursor reaches this revision.
+   * In other roles: if not 0, the keyspace has forked from its source no later than this revision.
+   */
   consistentAt: number;
   /** The source's last known revision, and its estimated time when this record was written. */
   sourceRevision: number;
