@@ -4,6 +4,7 @@ import { parseKey } from '../../../src/model/text_form/keys.js';
 import { textToBytes, bytesToJson, entryToJson } from '../../../src/tools/cli/byte_text.js';
 import { parseQuota } from '../../../src/tools/cli/commands/limits_command.js';
 import { clusterView, describeHealth } from '../../../src/tools/cli/commands/cluster_command.js';
+import { eventColumns, eventView } from '../../../src/tools/cli/commands/events_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../../src/tools/cli/command_errors.js';
 import { formatSize, enumName, table } from '../../../src/tools/cli/output.js';
 import { rangeText, shardView } from '../../../src/tools/cli/commands/shard_view.js';
@@ -11,6 +12,7 @@ import { SkerryError } from '../../../src/client/index.js';
 import { verifyColumns, verifyView } from '../../../src/tools/cli/commands/shard_verify.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import {
+  ClusterEvent,
   GetClusterStatusResponse,
   ReplicaCheckState,
   ShardStatus,
@@ -188,4 +190,14 @@ t.test('a quota is a size with an optional unit, or none', async (t) => {
   const sizes = ['4096', '10GB', '10G', '1.5 KiB', '2gi', 'none'];
   t.strictSame(sizes.map(parseQuota), [4_096, 1e10, 1e10, 1_536, 2 ** 31, 0]);
   for (const text of ['0', '-1', '', 'GB', '10 apples', '1,5GB', '9999PB']) t.throws(() => parseQuota(text), /such as/);
+});
+
+t.test('the table of events keeps the text in its third column, and names the user after it', async (t) => {
+  const events = [{ user: 'root' }, {}].map((by) => ClusterEvent.create({ kind: 'store', text: 'it changed', ...by }));
+  t.strictSame(table(events.map(eventView), eventColumns).split('\n'), [
+    'TIME                  KIND   EVENT',
+    '1970-01-01T00:00:00Z  store  it changed (requested by root)',
+    '1970-01-01T00:00:00Z  store  it changed',
+    '',
+  ]);
 });

@@ -17,11 +17,11 @@ export function eventView({ timeMs, ...event }: ClusterEvent): Omit<ClusterEvent
   return { time: new Date(timeMs).toISOString(), ...event };
 }
 
-const columns: readonly Column<ReturnType<typeof eventView>>[] = [
+export const eventColumns: readonly Column<ReturnType<typeof eventView>>[] = [
   { title: 'TIME', value: (e) => `${e.time.slice(0, 19)}Z` },
   { title: 'KIND', value: (e) => e.kind },
-  { title: 'USER', value: (e) => e.user ?? '-' },
-  { title: 'EVENT', value: (e) => e.text },
+  // The text has spaces, so scripts take the rest of the line, and no column can follow it.
+  { title: 'EVENT', value: ({ text, user }) => (user === undefined ? text : `${text} (requested by ${user})`) },
 ];
 
 export function eventsCommand(): Command {
@@ -36,7 +36,7 @@ export function eventsCommand(): Command {
       const sinceMs = since === undefined ? 0 : Math.max(0, Date.now() - since);
       const storeId = await resolveStoreId(admin, store);
       const { events, more } = await admin.listEvents({ sinceMs, kind, storeId, shardId: shard, limit });
-      if (events.length > 0 || wantsJson()) await printRows(events.map(eventView), columns);
+      if (events.length > 0 || wantsJson()) await printRows(events.map(eventView), eventColumns);
       else message('no event matches');
       if (more) message(`these are the last ${limit} events; --limit shows more`);
     });
