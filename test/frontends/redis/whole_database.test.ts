@@ -1,7 +1,10 @@
 import t from 'tap';
+import { readSnapshotsMax } from '../../../store/history/limits.js';
+import { must } from '../../../src/base/assert.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { wholeKeyspace } from '../../../src/client/core/history/history_calls.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
-import { areaStart, databaseRows, slotOf } from '../../../src/frontends/redis/data/rows.js';
+import { areaStart, databaseRows, keyRow, slotOf } from '../../../src/frontends/redis/data/rows.js';
 import { flushRows } from '../../../src/frontends/redis/flush.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { Redis } from 'ioredis';
@@ -52,4 +55,36 @@ t.test('a collection that is created during a flush keeps its elements, although
   await flushRows(client, databaseRows(0));
   t.strictSame([await redis.keys('*'), await redis.hgetall('{k}new')], [['{k}new'], { field: 'value' }]);
   t.equal(await client.count(databaseRows(0)), 2, 'no other row is left');
+});
+
+t.test('KEYS and DBSIZE reply although the stores have no room for a snapshot', async (t) => {
+  const { cluster, connect } = await redisFor(t);
+  const redis = connect();
+  await redis.set('k', 1);
+  const client = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis', runtime: nodeRuntime() });
+  try {
+    for (let count = 0; count < readSnapshotsMax; count++) await client.history.openSnapshot(wholeKeyspace, {});
+    t.strictSame([await redis.dbsize(), await redis.keys('*')], [1, ['k']]);
+  } finally {
+    client.close();
+  }
+});
+
+t.test('an unavailable shard of one database does not affect DBSIZE in another', async (t) => {
+  const { cluster, connect } = await redisFor(t, {}, 2);
+  const client = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis', runtime: nodeRuntime() });
+  const storeId = client.leaderOf(keyRow(Buffer.from('k'), 1));
+  client.close();
+  const [waiting, other] = [connect(), connect()];
+  await Promise.all([waiting.ping(), other.select(1)]);
+  await other.set('k', 1);
+  const lost = must(
+    cluster.stores.find(({ id }) => id !== storeId),
+    'the other store',
+  );
+  await lost.kill();
+  const late = Promise.allSettled([waiting.dbsize()]);
+  t.equal(await other.dbsize(), 1);
+  await lost.start();
+  await late;
 });

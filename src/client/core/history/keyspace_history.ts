@@ -161,8 +161,8 @@ export class KeyspaceHistory {
   }
 
   /** @internal See Kv.snapshot. */
-  openSnapshot(span: KeySpan, options: OperationOptions): Promise<ReadSnapshot> {
-    return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots);
+  openSnapshot(span: KeySpan, options: OperationOptions, { waitsForRoom = true } = {}): Promise<ReadSnapshot> {
+    return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots, waitsForRoom);
   }
 
   /** @internal See Kv.changes. */

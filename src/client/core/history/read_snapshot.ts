@@ -76,12 +76,13 @@ export class ReadSnapshot {
     this.#usedAtMs = core.runtime.nowMs();
   }
 
-  /** The time limit applies to the whole call. */
+  /** The time limit applies to the whole call. `waitsForRoom` retries while the stores have too many snapshots. */
   static async open(
     core: ClientCore,
     span: KeySpan,
     limits: HistoryCallLimits,
     registry: Set<ReadSnapshot>,
+    waitsForRoom = true,
   ): Promise<ReadSnapshot> {
     const { runtime } = core;
     const bounded = { ...limits, time: { ...limits.time, endMs: computeDeadlineMs(limits.time, runtime) } };
@@ -94,6 +95,7 @@ export class ReadSnapshot {
         return snapshot;
       } catch (error) {
         void snapshot.close();
+        if (!waitsForRoom && hasReason(error, 'TOO_MANY_SNAPSHOTS')) throw error;
         const pauseMs = backoffMs(attempt, snapshotRetryDelays, runtime.random());
         if (!isTransient(error) || runtime.nowMs() + pauseMs >= bounded.time.endMs) throw error;
         await sleep(runtime, pauseMs);

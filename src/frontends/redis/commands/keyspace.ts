@@ -151,7 +151,7 @@ export const keyspaceCommands: SessionCommands = {
     access: 'read',
     run: ({ frontend, database }, args) => {
       const read = (rows: RowSource): Promise<Reply> => run({ frontend, database, rows }, args);
-      return needsSnapshot ? frontend.snapshots.read(read) : read(frontend.client);
+      return needsSnapshot ? frontend.snapshots.read(database, read) : read(frontend.client);
     },
   })),
   FLUSHDB: flushCommand('database'),

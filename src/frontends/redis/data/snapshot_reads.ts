@@ -3,51 +3,56 @@ import type { ReadSnapshot } from '../../../client/core/history/read_snapshot.js
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
 import { requestMsMax, scannedRowsMax } from '../limits.js';
 import type { RedisRowRange } from './row_transaction.js';
-import { allDatabaseRows, type KeyedRow } from './rows.js';
+import { allDatabaseRows, databaseRows, type KeyedRow } from './rows.js';
 
-/** The rows of all databases. A scan goes forwards from `start` to `end`. */
+/** The rows of a database. A scan goes forwards from `start` to `end`. */
 export interface RowSource {
   scan(range: Pick<RedisRowRange, 'start' | 'end' | 'keysOnly' | 'pageSize'>): AsyncIterable<KeyedRow>;
 }
 
 const callLimits = { time: { timeoutMs: requestMsMax, endMs: Infinity }, signal: undefined };
 
+type WaitingRead = (rows: Promise<RowSource>) => Promise<void>;
+
 /**
- * Runs the commands that read a whole database on a snapshot, so that they see each write completely or not
- * at all. The stores allow few open snapshots, so this class opens one at a time. The commands that arrive
- * meanwhile share the next one.
+ * Runs the commands that read a whole database on a snapshot of it, so that they see each write completely or
+ * not at all. The stores allow few open snapshots, so this class opens one at a time for each database. The
+ * commands that arrive meanwhile share the next one.
  */
 export class SnapshotReads {
   readonly #client: KeyspaceClient;
-  readonly #waiting: ((rows: Promise<RowSource>) => Promise<void>)[] = [];
-  #isRunning = false;
+  /** A database has an entry while its commands run. */
+  readonly #waiting = new Map<number, WaitingRead[]>();
 
   constructor(client: KeyspaceClient) {
     this.#client = client;
   }
 
-  read<T>(run: (rows: RowSource) => Promise<T>): Promise<T> {
+  read<T>(database: number, run: (rows: RowSource) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push((rows) => rows.then(run).then(resolve, reject));
-      if (!this.#isRunning) void this.#runWaiting();
+      const read: WaitingRead = (rows) => rows.then(run).then(resolve, reject);
+      const waiting = this.#waiting.get(database);
+      if (waiting === undefined) void this.#runWaiting(database, [read]);
+      else waiting.push(read);
     });
   }
 
-  async #runWaiting(): Promise<void> {
-    this.#isRunning = true;
-    while (this.#waiting.length > 0) {
-      const span = { startKey: allDatabaseRows.start, endKey: allDatabaseRows.end };
-      const opening = this.#client.history.openSnapshot(span, { timeoutMs: requestMsMax });
+  async #runWaiting(database: number, waiting: WaitingRead[]): Promise<void> {
+    this.#waiting.set(database, waiting);
+    const { start: startKey, end: endKey } = databaseRows(database);
+    const options = { timeoutMs: requestMsMax };
+    while (waiting.length > 0) {
+      const opening = this.#client.history.openSnapshot({ startKey, endKey }, options, { waitsForRoom: false });
       const rows = opening.then(toRowSource, (error: unknown) => {
-        // A cluster that has not been raised to version 3 has no snapshots.
-        if (hasReason(error, 'VERSION_TOO_LOW')) return this.#client;
+        // A plain scan is better than no reply. A cluster has no snapshots before version 3.
+        if (hasReason(error, 'VERSION_TOO_LOW') || hasReason(error, 'TOO_MANY_SNAPSHOTS')) return this.#client;
         throw error;
       });
-      await Promise.all(this.#waiting.splice(0).map((run) => run(rows)));
+      await Promise.all(waiting.splice(0).map((run) => run(rows)));
       // The commands have reported a failure to open it.
       await Promise.allSettled([opening.then((snapshot) => snapshot.close())]);
     }
-    this.#isRunning = false;
+    this.#waiting.delete(database);
   }
 }
 
