@@ -1,9 +1,11 @@
-import { type Command, InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
+import type { AdminClient } from '../../../client/index.js';
 import type { Keyspace } from '../../../net/gen/skerry/v1/meta.js';
 import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../../../net/gen/skerry/v1/recover.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
+import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { recoverPlacementCommand } from './recover_placement_command.js';
 import { plural } from '../../../base/plural.js';
 
@@ -40,21 +42,21 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
   { title: 'WAITS FOR', value: (s) => (s.detail === '' ? '-' : s.detail) },
 ];
 
-/** @throws InvalidArgumentError, which commander reports as a usage error */
-function storeIds(text: string): number[] {
-  if (!/^\d+(,\d+)*$/.test(text)) throw new InvalidArgumentError('It must be a list of store ids, such as 3,4.');
-  return text.split(',').map(Number);
+function deadStoresOption<C extends Command>(command: C): C {
+  const help = `the permanently lost stores, such as 3,4; each by its ${storeNameHelp}`;
+  return command.requiredOption('--dead-stores <ids>', help, (text) => text.split(',').map(parseStoreName));
 }
 
-function deadStoresOption<C extends Command>(command: C): C {
-  return command.requiredOption('--dead-stores <ids>', 'ids of the permanently lost stores, such as 3,4', storeIds);
+function resolveStoreIds(admin: AdminClient, names: readonly StoreName[]): Promise<number[]> {
+  return Promise.all(names.map((name) => resolveStoreId(admin, name)));
 }
 
 export function recoverCommand(): Command {
   const plan = deadStoresOption(adminCommand('plan'))
     .description('show which shards lost their majority, and what can be recovered')
-    .run(async (admin, flags: { deadStores: number[] }) => {
-      const found = await admin.planRecovery(flags.deadStores);
+    .run(async (admin, flags: { deadStores: StoreName[] }) => {
+      const deadStores = await resolveStoreIds(admin, flags.deadStores);
+      const found = await admin.planRecovery(deadStores);
       if (wantsJson()) {
         await printJson(found);
         return;
@@ -69,7 +71,7 @@ export function recoverCommand(): Command {
       message(
         'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',
       );
-      const repeatedFlags = `--dead-stores ${flags.deadStores.join(',')} --plan ${found.planId}`;
+      const repeatedFlags = `--dead-stores ${deadStores.join(',')} --plan ${found.planId}`;
       message(`  skerry recover apply ${repeatedFlags} --confirm "${found.confirmation}"`);
     });
   const apply = deadStoresOption(adminCommand('apply'))
@@ -77,8 +79,9 @@ export function recoverCommand(): Command {
     .requiredOption('--plan <id>', 'id of the plan, as `recover plan` printed it')
     .requiredOption('--confirm <text>', 'the sentence that `recover plan` asks for')
     .option('--wait', 'wait until every shard of the plan has a leader')
-    .run(async (admin, flags: { deadStores: number[]; plan: string; confirm: string; wait?: boolean }) => {
-      const { deadStores, plan: planId, confirm, wait = false } = flags;
+    .run(async (admin, flags: { deadStores: StoreName[]; plan: string; confirm: string; wait?: boolean }) => {
+      const { plan: planId, confirm, wait = false } = flags;
+      const deadStores = await resolveStoreIds(admin, flags.deadStores);
       const { shards, underWay } = await admin.applyRecovery(deadStores, planId, confirm, wait);
       if (wantsJson()) await printJson({ shards, underWay });
       message(`recovering ${plural(shards, 'shard')}, ${underWay} of them not finished: see skerry recover status`);
