@@ -37,14 +37,14 @@ export class StoreAudit {
   }
 
   #writeRoleChange(record: RoleChangeRecord, keyspace: string): void {
-    const { timeMs, user, tokenId, keyspaceId, change, peer, claimEpoch } = record;
-    const key = `${keyspaceId} ${claimEpoch} ${change}`;
+    const { timeMs, user, tokenId, keyspaceId, change, peer, claimEpoch, rejection, claimSessionId } = record;
+    const key = `${keyspaceId} ${claimEpoch} ${change}` + (rejection === '' ? '' : ` ${claimSessionId} ${user}`);
     if (this.#logged.has(key)) return;
     const [oldest = ''] = this.#logged.add(key);
     if (this.#logged.size > roleChangesRememberedMax) this.#logged.delete(oldest);
     const text = eventTexts[change]?.(describePeer(peer)) ?? `changed its role (${change})`;
-    this.#events.add('keyspace', `keyspace ${keyspace} ${text}`, { user });
+    if (rejection === '') this.#events.add('keyspace', `keyspace ${keyspace} ${text}`, { user });
     const [time, request] = [new Date(timeMs).toISOString(), { keyspace, keyspaceId, peer }];
-    this.#audit?.({ time, user, token: tokenId, call: `Mirror.${change}`, request, outcome: 'ok' });
+    this.#audit?.({ time, user, token: tokenId, call: `Mirror.${change}`, request, outcome: rejection || 'ok' });
   }
 }

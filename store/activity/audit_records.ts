@@ -2,7 +2,7 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { RangeDeleteRecord } from '../../src/net/gen/skerry/v1/activity.js';
-import type { RoleChangeRecord } from '../../src/net/gen/skerry/v1/mirror.js';
+import { RoleChangeRecord } from '../../src/net/gen/skerry/v1/mirror.js';
 import type { RangeDeleteRecords } from '../../src/net/gen/skerry/v1/placement.js';
 import { decodeErrorResult, decodeWriteResult, type Mutation, ResultKind } from '../../src/net/wire/kv_codec.js';
 import type { Requester, StoreAccess } from '../access/store_access.js';
@@ -12,6 +12,9 @@ import { unauditedDeletesMax } from './limits.js';
 import { errorKind, isRoutineError } from './request_meter.js';
 
 type AuditRecord = RangeDeleteRecord | RoleChangeRecord;
+
+type RoleChangeDetails = Pick<RoleChangeRecord, 'change' | 'peer' | 'claimEpoch'> &
+  Partial<Pick<RoleChangeRecord, 'rejection' | 'claimSessionId'>>;
 
 interface AuditSources {
   readonly runtime: Pick<Runtime, 'wallMs'>;
@@ -24,6 +27,11 @@ interface AuditSources {
 export function deletesRange(mutations: readonly Mutation[]): boolean {
   for (const { kind } of mutations) if (kind === 'deleteRange') return true;
   return false;
+}
+
+/** These attempts had no effect, and the client retries them. */
+function isRetried(outcome: string): boolean {
+  return isRoutineError(outcome) || outcome === 'serverIsBusy';
 }
 
 /**
@@ -60,12 +68,18 @@ export class AuditRecords {
     });
   }
 
-  roleChanged({ caller, machine }: KvCall, change: Pick<RoleChangeRecord, 'change' | 'peer' | 'claimEpoch'>): void {
+  roleChanged(caller: Requester, machine: MeasuredShard, change: RoleChangeDetails): void {
     const { runtime, access } = this.#sources;
     const place = { keyspaceId: machine.shard.keyspaceId, shardId: machine.shardId };
     const timeMs = Math.floor(runtime.wallMs());
-    this.#records.push({ ...access.identify(caller), ...place, ...change, timeMs, sequence: ++this.#sequence });
+    const record = { ...access.identify(caller), ...place, ...change, timeMs, sequence: ++this.#sequence };
+    this.#records.push(RoleChangeRecord.create(record));
     this.#added();
+  }
+
+  roleChangeRejected(caller: Requester, machine: MeasuredShard, change: RoleChangeDetails, error: TypedError): void {
+    const rejection = errorKind(error);
+    if (!isRetried(rejection)) this.roleChanged(caller, machine, { ...change, rejection });
   }
 
   /** Returns the records that have not been sent in the current session. */
@@ -90,8 +104,7 @@ export class AuditRecords {
   }
 
   #record(caller: Requester, machine: MeasuredShard, mutations: readonly Mutation[], outcome: string): void {
-    // These attempts had no effect, and the client retries them.
-    if (isRoutineError(outcome) || outcome === 'serverIsBusy') return;
+    if (isRetried(outcome)) return;
     const { runtime, access } = this.#sources;
     const { shardId, shard } = machine;
     const common = { ...access.identify(caller), timeMs: Math.floor(runtime.wallMs()), outcome };

@@ -28,7 +28,7 @@ import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { AuditRecords } from '../activity/audit_records.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
-import type { KvCall } from '../kv/kv_call.js';
+import type { Caller, KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, notInWheel } from '../kv/deadline_wheel.js';
 import { checkSpan } from '../kv/kv_checks.js';
 import type { ShardRead } from '../kv/fetch_queue.js';
@@ -65,7 +65,7 @@ export interface HistoryRequest extends KeySpan {
 export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion'> {
   readonly replicas: Replicas;
   readonly access: StoreAccess;
-  readonly audit: Pick<AuditRecords, 'roleChanged'>;
+  readonly audit: Pick<AuditRecords, 'roleChanged' | 'roleChangeRejected'>;
   readonly batcher: ReadBatcher;
   readonly deadlines: DeadlineWheel;
   readonly revisionBounds: RevisionBounds;
@@ -142,6 +142,21 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
 
   cost(): number {
     return 0;
+  }
+
+  /** A command takes the claim before it asks for a role, so most rejections have no change to name. */
+  rejected({ request }: HistoryRequest, machine: ShardStateMachine, caller: Caller, error: TypedError): void {
+    if (request.$case !== 'mirror') return;
+    const { claim, record } = request.value;
+    const before = machine.state.mirror?.record;
+    const change = (record === undefined ? null : classifyRoleChange(before, record)) ?? 'Claim';
+    const details = {
+      change,
+      peer: before?.peer,
+      claimEpoch: claim?.epoch ?? 0,
+      claimSessionId: claim?.sessionId ?? 0,
+    };
+    this.#options.audit.roleChangeRejected(caller, machine, details, error);
   }
 
   run(op: HistoryRequest, call: KvCall): void {
@@ -252,7 +267,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       if (outcome.status === 'applied' && after !== undefined && compareRecords(after, value.record) === 0) {
         const change = classifyRoleChange(before, after);
         const details = { peer: after.peer ?? before?.peer, claimEpoch: after.claim?.epoch ?? 0 };
-        if (change !== null) this.#options.audit.roleChanged(call, { change, ...details });
+        if (change !== null) this.#options.audit.roleChanged(call.caller, call.machine, { change, ...details });
       }
       whenApplied(call, applied)(outcome);
     });

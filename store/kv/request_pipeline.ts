@@ -117,7 +117,10 @@ export class RequestPipeline {
 
     const limiter = this.#parts.limiters.find(machine.shard.keyspaceId);
     const rejection = check(operation, request, machine, permissions) ?? charge(operation, request, limiter, priority);
-    if (rejection !== null) return this.#auditRejection(caller, machine, mutations, rejection);
+    if (rejection !== null) {
+      operation.rejected?.(request, machine, caller, rejection);
+      return this.#auditRejection(caller, machine, mutations, rejection);
+    }
     if (operation.serveNow?.(request, op, machine, group, caller) === true) return null;
     const isRun = write !== null && op.followingWrites !== undefined && write.step?.content.$case !== 'reserve';
     const following = isRun ? admitRun(operation, op, write, machine, permissions, limiter) : noCommands;

@@ -82,7 +82,7 @@ export interface MirrorRecord {
   retainMs: number;
   /** After a promotion: the revision above which the keyspace has writes of its own. */
   promotedAt: number;
-  /** After a promotion: the source was frozen first, and no write was lost. */
+  /** After a promotion: the source was frozen first, and its log was applied to its end. */
   isLossless: boolean;
   /** Unsafe recovery may have lost some of the mirror's writes. */
   isDamaged: boolean;
@@ -168,11 +168,15 @@ export interface RoleChangeRecord {
   tokenId: number;
   keyspaceId: number;
   shardId: number;
-  /** One of the names in src/model/mirror_state.ts. */
+  /** One of the names in src/model/mirror_state.ts, or Claim for a rejected request without a role change. */
   change: string;
   peer: MirrorPeer | undefined;
   /** The epoch of the claim, which is the same in all shards that one command changes. */
   claimEpoch: number;
+  /** The kind of the error if the request was rejected. It is empty if the role has changed. */
+  rejection: string;
+  /** The session of a rejected claim, which tells apart the commands that asked for the same epoch. */
+  claimSessionId: number;
 }
 
 function createBaseMirrorClaim(): MirrorClaim {
@@ -1191,6 +1195,8 @@ function createBaseRoleChangeRecord(): RoleChangeRecord {
     change: '',
     peer: undefined,
     claimEpoch: 0,
+    rejection: '',
+    claimSessionId: 0,
   };
 }
 
@@ -1222,6 +1228,12 @@ export const RoleChangeRecord: MessageFns<RoleChangeRecord> = {
     }
     if (message.claimEpoch !== 0) {
       writer.uint32(72).uint64(message.claimEpoch);
+    }
+    if (message.rejection !== '') {
+      writer.uint32(82).string(message.rejection);
+    }
+    if (message.claimSessionId !== 0) {
+      writer.uint32(88).uint64(message.claimSessionId);
     }
     return writer;
   },
@@ -1311,6 +1323,22 @@ export const RoleChangeRecord: MessageFns<RoleChangeRecord> = {
             message.claimEpoch = longToNumber(reader.uint64());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.rejection = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.claimSessionId = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1337,6 +1365,8 @@ export const RoleChangeRecord: MessageFns<RoleChangeRecord> = {
     message.change = object.change ?? '';
     message.peer = object.peer !== undefined && object.peer !== null ? MirrorPeer.fromPartial(object.peer) : undefined;
     message.claimEpoch = object.claimEpoch ?? 0;
+    message.rejection = object.rejection ?? '';
+    message.claimSessionId = object.claimSessionId ?? 0;
     return message;
   },
 };
