@@ -270,6 +270,7 @@ t.test('each mirror has the credentials of both clusters, and a valid name', { s
   t.strictSame(pod?.containers[0]?.command, 'node bin/skerry.js mirror run --keyspace orders'.split(' '));
   assertMatch(t, Object.fromEntries(pod?.containers[0]?.env.map(({ name, value }) => [name, value]) ?? []), {
     SKERRY_SOURCE_PLACEMENT: 'a:4000,b:4000',
+    SKERRY_MIRROR_KEEP_RUNNING: 'true',
     SKERRY_TLS_KEY: '/certs/tls.key',
     SKERRY_SOURCE_TLS_KEY: '/source-certs/tls.key',
   });

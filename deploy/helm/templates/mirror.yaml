@@ -47,6 +47,8 @@ spec:
           env:
             - { name: SKERRY_PLACEMENT, value: "{{ include "skerry.members" $ }}" }
             - { name: SKERRY_SOURCE_PLACEMENT, value: {{ join "," $mirror.source | quote }} }
+            {{- /* A Deployment restarts every exit. Unlike a flag, the variable is ignored by an older image. */}}
+            - { name: SKERRY_MIRROR_KEEP_RUNNING, value: "true" }
             {{- range $variable, $file := dict "CERT" "tls.crt" "KEY" "tls.key" "CA" "ca.crt" }}
             {{- if include "skerry.hasTls" $ }}
             - { name: SKERRY_TLS_{{ $variable }}, value: /certs/{{ $file }} }

@@ -14,6 +14,8 @@ export const heartbeatMs = 1_000;
 export const heartbeatMsPerShard = 10;
 /** A mirror takes over once the claim of another has not been renewed for this long. */
 export const takeoverMs = 5_000;
+/** How often an idle mirror checks for a reset. Each check opens a session and wakes the standby's shards. */
+export const idlePollMs = 10_000;
 /** The closed revisions whose time is remembered. Above this, the oldest is forgotten. */
 export const cutsMax = 1_024;
 /** Revisions that are further ahead of their shard's time than this do not tell the time of a write. */

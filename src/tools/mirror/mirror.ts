@@ -12,7 +12,7 @@ import { pause } from '../backup/pause.js';
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { copySource, newCopyRecord } from './copy_source.js';
-import { heartbeatMs, heartbeatMsPerShard, retryDelays, takeoverMs } from './limits.js';
+import { heartbeatMs, heartbeatMsPerShard, idlePollMs, retryDelays, takeoverMs } from './limits.js';
 import {
   checkHistory,
   checkPair,
@@ -50,6 +50,8 @@ export interface MirrorOptions extends StandbyOptions, SourceOptions {
   readonly replicas?: number | undefined;
   /** If true, a standby that cannot continue from its cursor is copied again. */
   readonly recopy?: boolean | undefined;
+  /** If true, it outlasts a promotion and `lastingRefusals`, for supervisors that restart every exit. */
+  readonly keepRunning?: boolean | undefined;
   /** Receives the number of entries of each copied page. */
   readonly progress?: ((entries: number) => void) | undefined;
   readonly findSourceClusterId: () => Promise<number>;
@@ -65,12 +67,44 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
   'INVALID_ARGUMENT',
 ]);
 
+/** Refusals that a restart cannot fix. They last until a command changes the standby's record. */
+const lastingRefusals = ['PROMOTED', 'FORKED', 'SOURCE_DROPPED', 'OTHER_SOURCE', 'CURSOR_EXPIRED', 'STANDBY_DAMAGED'];
+
 /**
  * Runs until the signal is aborted or the standby is promoted. Once both keyspaces have been opened, it waits
  * for as long as a cluster is unavailable.
  * @throws SkerryError, which is a MirrorRefusal if the keyspaces do not fit
  */
 export async function runMirror(options: MirrorOptions): Promise<void> {
+  if (options.keepRunning !== true) return runUntilPromoted(options);
+  const { name, log, signal } = options;
+  let lastRefusal = '';
+  while (!signal.aborted) {
+    // This is read first, so that a reset right after the refusal is not missed.
+    const before = await readStandby(options);
+    try {
+      await runUntilPromoted(options);
+    } catch (error) {
+      if (!(error instanceof MirrorRefusal) || !lastingRefusals.includes(error.reason)) throw error;
+      if (error.message !== lastRefusal) log(`${error.message}; this mirror is idle until keyspace ${name} changes`);
+      lastRefusal = error.message;
+    }
+    await waitForChange(options, before?.record);
+  }
+}
+
+async function waitForChange(options: MirrorOptions, before: MirrorRecord | undefined): Promise<void> {
+  while (await pause(options.cluster.runtime, idlePollMs, options.signal)) {
+    try {
+      if (compareRecords((await readStandby(options))?.record, before) !== 0) return;
+    } catch (error) {
+      if (!(error instanceof SkerryError) || fatalCodes.has(error.code)) throw error;
+      options.log(`could not read keyspace ${options.name}: ${error.message}`);
+    }
+  }
+}
+
+async function runUntilPromoted(options: MirrorOptions): Promise<void> {
   // This needs no source, because after a disaster a supervisor would otherwise restart the mirror forever.
   const finalRole = findFinalRole((await readStandby(options))?.record, options.name);
   if (finalRole?.reason === 'PROMOTED') throw finalRole;
@@ -97,6 +131,8 @@ async function readStandby(
 /** Called when a keyspace was not found. Supervisors do not restart a mirror that exits with a refusal. */
 async function refuseDroppedSource(options: MirrorOptions): Promise<MirrorRefusal | null> {
   const { keyspaceId = 0, record } = (await readStandby(options)) ?? {};
+  // The standby may have been promoted since the mirror last read its record.
+  if (record?.role === MirrorRole.PROMOTED) return findFinalRole(record, options.name);
   if (record === undefined || !isStandby(record) || record.peer?.name !== options.sourceName) return null;
   // A mistaken --source names a cluster that never had the keyspace.
   if ((await atSource(options.findSourceClusterId())) !== record.peer.clusterId) return null;

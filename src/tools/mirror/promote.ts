@@ -170,7 +170,7 @@ async function checkSwitchover(
   const { record: sourceRecord } = await source.refresh();
   const { record } = state;
   if (record?.role === MirrorRole.PROMOTED && isSameKeyspace(record.peer, source.peer))
-    return checkRepetition(source, client, record, name);
+    return checkRepetition(source, client, record);
   checkPair(source, client);
   checkPromotable(record, name);
   checkPeer(source, record, name);
@@ -185,7 +185,6 @@ async function checkRepetition(
   source: MirrorSource,
   promoted: KeyspaceClient,
   { isLossless, cursor, lineage }: MirrorRecord,
-  name: string,
 ): Promise<void> {
   const log = await source.openLog();
   const { record, revision } = source.state;
@@ -196,10 +195,12 @@ async function checkRepetition(
     if (lineage === undefined || (await findFork(log, lineage)) === null) return;
   }
   const other = describePeer(source.peer);
+  // The two keyspaces usually have the same name.
+  const own = describePeer(promoted.mirror.toPeer());
   const problem = isWritable(record)
-    ? `keyspace ${name} and ${other} both accept writes`
-    : `keyspace ${name} was already promoted, and ${other} has not followed it`;
-  const fork = `keyspace ${name} has none of the other's writes after ${describeRevision(cursor)}`;
+    ? `${own} and ${other} both accept writes`
+    : `${own} was already promoted, and ${other} has not followed it`;
+  const fork = `the first has none of the other's writes after ${describeRevision(cursor)}`;
   const remedy = 'save the writes of the one that you give up, and run `skerry mirror reset` on it';
   throw new MirrorRefusal('FORKED', `${problem}: ${fork}; ${remedy}`);
 }

@@ -161,8 +161,14 @@ export async function atSource<T>(work: Promise<T>): Promise<T> {
   }
 }
 
+const sourcePrefix = 'at the source: ';
+
+export function isSourceError(error: unknown): boolean {
+  return error instanceof SkerryError && error.message.startsWith(sourcePrefix);
+}
+
 export function toSourceError(error: unknown): unknown {
   if (!(error instanceof SkerryError)) return error;
   const { code, retryable, details } = error;
-  return new SkerryError(code, `at the source: ${errorMessage(error)}`, { cause: error, retryable, details });
+  return new SkerryError(code, sourcePrefix + errorMessage(error), { cause: error, retryable, details });
 }

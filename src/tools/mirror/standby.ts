@@ -1,7 +1,8 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/index.js';
-import { type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { isStandby } from '../../model/mirror_state.js';
+import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 import { isDropped } from '../backup/copy_keyspace.js';
@@ -33,6 +34,22 @@ export async function findStandby({ cluster, name }: Omit<StandbyOptions, 'log'>
     if (isDropped(error)) return null;
     throw error;
   }
+}
+
+/** Returns the record of a keyspace that follows a source, or was promoted from it. @throws SkerryError */
+export async function checkStandbyOf(
+  options: StandbyOptions,
+  source: Pick<MirrorPeer, 'clusterId' | 'name'>,
+): Promise<MirrorRecord> {
+  const { name } = options;
+  const client = await findStandby(options);
+  if (client === null)
+    throw new SkerryError('KEYSPACE_NOT_FOUND', `there is no standby ${name} yet: \`skerry mirror run\` creates it`);
+  const { record } = await inspect(client).finally(() => client.close());
+  const isPeer = record?.peer?.clusterId === source.clusterId && record.peer.name === source.name;
+  if (isPeer && (isStandby(record) || record.role === MirrorRole.PROMOTED)) return record;
+  const problem = `keyspace ${name} is not a standby of keyspace ${source.name} of cluster ${source.clusterId}`;
+  throw new MirrorRefusal('NOT_A_STANDBY', `${problem}: --source names the source, and --placement the standby`);
 }
 
 /** Connects to the standby. A missing one is created with the source's shards, so that it scales alike. */

@@ -17,6 +17,13 @@ export function classifyLineage(record: MirrorRecord | undefined): 'verified' | 
   return record.lineage?.isPartial === false ? 'verified' : 'unknown';
 }
 
+/** Whether a promotion has lost writes. Only a switchover with a verified lineage proves that it has not. */
+export function classifyDataLoss(record: MirrorRecord | undefined): 'none' | 'unknown' | 'possible' | null {
+  if (record?.role !== MirrorRole.PROMOTED) return null;
+  if (!record.isLossless) return 'possible';
+  return classifyLineage(record) === 'verified' ? 'none' : 'unknown';
+}
+
 export function describePromotion(promotion: Promotion, name: string): string[] {
   const { outcome, isLossless, peer } = promotion;
   const source = describePeer(peer);
@@ -24,7 +31,7 @@ export function describePromotion(promotion: Promotion, name: string): string[] 
   const follow = `to keep ${source} in step, run a mirror in the other direction`;
   const lines = outcome === 'repeated' ? [`keyspace ${name} was already promoted by an earlier command`] : [];
   if (outcome === 'switched') {
-    const isProved = classifyLineage(promotion) === 'verified';
+    const isProved = classifyDataLoss(promotion) === 'none';
     lines.push(`${isProved ? 'no write was lost' : "the source's log was applied to its end"}; ${follow}`);
   } else if (!isLossless) lines.push(describeLoss(promotion));
   return [...lines, ...listDoubts(promotion)];

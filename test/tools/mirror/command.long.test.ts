@@ -5,6 +5,7 @@ import { packageRoot } from '../../../src/base/package_root.js';
 import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
+import { testDirectory } from '../../support/test_directory.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import { ended, startSkerry } from '../cli/support/run_skerry.js';
 
@@ -16,8 +17,12 @@ async function run(env: Environment, line: string): Promise<{ code: number | nul
 }
 
 /** Starts a cluster with its own CA, and returns the environment of a user with these grants. */
-async function startSite(t: Test, grants: string): Promise<{ cluster: LocalCluster; user: Environment }> {
-  const cluster = await clusterFor(t, { stores: 1, tls: true });
+async function startSite(
+  t: Test,
+  grants: string,
+  ...placementFlags: string[]
+): Promise<{ cluster: LocalCluster; user: Environment }> {
+  const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags });
   await cluster.createKeyspace('orders', { splitKeys: ['m'] });
   for (const line of [`role set mirror ${grants}`, 'user set mirror mirror', 'user set admin admin', 'access require'])
     assertMatch(t, await run(cluster.environment, line), { code: 0 }, line);
@@ -32,13 +37,17 @@ function asSource(env: Environment): Environment {
 }
 
 t.test('the systemd unit mirrors between clusters with their own CAs and users, until a switchover', async (t) => {
-  const [source, standby] = [await startSite(t, 'read:orders'), await startSite(t, 'admin:orders metadata')];
+  const auditLog = join(testDirectory(t), 'audit.log');
+  const source = await startSite(t, 'read:orders', '--audit-log', auditLog);
+  const standby = await startSite(t, 'admin:orders metadata');
   const keyspace = { SKERRY_KEYSPACE: 'orders' };
   const [atSource, atStandby] = [source, standby].map(({ cluster }) => ({ ...cluster.environment, ...keyspace }));
   if (atSource === undefined || atStandby === undefined) throw new Error('there are two sites');
   const mirrorUser = { ...standby.user, ...asSource(source.user), ...keyspace };
   assertMatch(t, await run(atStandby, 'mirror run'), { code: 2, stderr: /SKERRY_SOURCE_PLACEMENT/ });
   assertMatch(t, await run(atStandby, 'mirror promote'), { code: 2, stderr: /if the source is lost, use --force/ });
+  assertMatch(t, await run(atStandby, 'mirror stauts'), { code: 2, stderr: /unknown command 'stauts'.* status,/ });
+  assertMatch(t, await run(atStandby, 'recover plan --dead-stores 1,nowhere'), { code: 3, stderr: /host nowhere/ });
   assertMatch(t, await run(mirrorUser, 'mirror run'), { code: 6, stderr: /keeps no history/ });
   await run(atSource, 'keyspace history set orders --retain 1h');
   await run(atSource, 'kv set first 1');
@@ -50,6 +59,11 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
     { code: 4, stderr: /^error: at the source: / },
     "the source gets none of the standby's credentials",
   );
+
+  const unreachable = await run(withoutOwn, 'mirror promote --dry-run --timeout 2000');
+  assertMatch(t, unreachable, { code: 4, stderr: /if it is lost, promote the standby with --force/ });
+  const unknownUser = await run({ ...mirrorUser, SKERRY_SOURCE_TOKEN: 'wrong' }, 'mirror promote');
+  assertMatch(t, unknownUser, { code: 8, stderr: /^error: at the source: / }, 'a living source needs no force');
 
   const unit = await readFile(join(packageRoot, 'deploy/systemd/skerry-mirror@.service'), 'utf8');
   const args = /^ExecStart=\S+ \S+ (.+)$/m.exec(unit)?.[1]?.replace('%i', 'orders').split(' ') ?? [];
@@ -85,14 +99,35 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   const admins = { ...atStandby, ...asSource(atSource) };
   assertMatch(t, await run(admins, 'mirror promote --dry-run'), { code: 0, stdout: /MISSING +user app is missing/ });
   assertMatch(t, await run(mirrorUser, 'mirror promote --dry-run'), { code: 0, stdout: /MISSING +unknown/ });
+  const swapped = await run({ ...atSource, ...asSource(atStandby) }, 'mirror copy-settings');
+  assertMatch(t, swapped, { code: 6, stderr: /is not a standby of/ }, 'the source keeps its own settings');
+  const early = await run(admins, 'mirror copy-settings --keyspace later --source-keyspace orders');
+  assertMatch(t, early, { code: 3, stderr: /`skerry mirror run` creates it/ });
   assertMatch(t, await run(admins, 'mirror copy-settings'), { code: 0, stdout: /fixed: user app is missing/ });
   assertMatch(t, await run({ ...atStandby, SKERRY_TOKEN: token }, 'kv get second'), { code: 0 });
   for (const line of ['keyspace list', 'cluster status'])
     assertMatch(t, await run(atStandby, line), { stdout: /standby of keyspace orders of cluster \d+, lag/ }, line);
   const promoted = await run({ ...atStandby, ...asSource(atSource) }, 'mirror promote --output json');
-  assertMatch(t, JSON.parse(promoted.stdout), { role: 'promoted', lossless: true, lineage: 'verified' });
+  assertMatch(t, JSON.parse(promoted.stdout), {
+    role: 'promoted',
+    lossless: true,
+    lineage: 'verified',
+    dataLoss: 'none',
+  });
+  assertMatch(t, await run(admins, 'mirror copy-settings'), { code: 2, stderr: /add --confirm orders/ });
+  assertMatch(t, await run(admins, 'mirror copy-settings --confirm orders'), { code: 0 });
   assertMatch(t, await second.exit, { code: 0, stderr: /was promoted/ });
   assertMatch(t, await run(atStandby, 'kv set own 1'), { code: 0 });
   assertMatch(t, await run(atSource, 'kv set late 1'), { code: 6, stderr: /keyspace orders of cluster \d+ at / });
   assertMatch(t, await start().exit, { code: 6, stderr: /remove this mirror/ }, 'systemd does not restart it');
+
+  const audited = await eventually('the switchover is audited', async () => {
+    const text = await readFile(auditLog, 'utf8');
+    return text.includes('Mirror.Demote') ? text.split('\n').filter((line) => line.includes('"Mirror.')) : null;
+  });
+  const entries = audited.map((line) => JSON.parse(line) as Record<string, string>);
+  t.strictSame(
+    entries.map(({ user, call, outcome }) => `${user} ${call} ${outcome}`),
+    ['mirror Mirror.Claim permissionDenied', 'admin Mirror.Freeze ok', 'admin Mirror.Demote ok'],
+  );
 });

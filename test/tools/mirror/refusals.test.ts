@@ -1,9 +1,11 @@
 import t from 'tap';
+import type { Runtime } from '../../../src/base/runtime.js';
 import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
 import { KeyspaceClaim } from '../../../src/tools/mirror/claim.js';
+import { idlePollMs } from '../../../src/tools/mirror/limits.js';
 import { forcePromotion, rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';
 import { inspect, resetStandby } from '../../../src/tools/mirror/standby.js';
-import { classifyLineage, describePromotion } from '../../../src/tools/mirror/statements.js';
+import { classifyDataLoss, classifyLineage, describePromotion } from '../../../src/tools/mirror/statements.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { logged, Pair, retainMs, startSites, type Tamper, withReason } from './support/mirror_rig.js';
 
@@ -99,6 +101,34 @@ t.test('the standby outlives a source that is dropped and created again', async 
   t.strictSame(await pair.entries(standby), ['a=old 0 0']);
 });
 
+t.test(
+  'a mirror that keeps running outlasts a dropped source and a promotion, and resumes after a reset',
+  async (t) => {
+    const pair = await Pair.create(t, sites);
+    const { cluster } = pair.options();
+    const after: Runtime['after'] = (delayMs, run) => cluster.runtime.after(delayMs === idlePollMs ? 50 : delayMs, run);
+    const runtime = new Proxy(cluster.runtime, {
+      get: (real, name): unknown => {
+        const member: unknown = name === 'after' ? after : Reflect.get(real, name);
+        return typeof member === 'function' ? member.bind(real) : member;
+      },
+    });
+    const mirror = pair.start({ keepRunning: true, cluster: { ...cluster, runtime } });
+    const isIdle = (cause: string) => Promise.race([logged(mirror, new RegExp(`${cause}.* is idle`)), mirror.ended]);
+    await pair.caughtUp();
+    await source.saved.admin.dropKeyspace(pair.name);
+    t.match(await isIdle('was dropped'), /remove this mirror/);
+    await forcePromotion(pair.options());
+    t.match(await isIdle('was promoted'), /remove this mirror/);
+    await Pair.create(t, sites, {}, pair.name);
+    await (await pair.connect(source)).raw.set('a', 'new');
+    await resetStandby(pair.options(), confirmed);
+    await Promise.race([pair.caughtUp(), mirror.ended]);
+    t.strictSame(await pair.entries(standby), ['a=new 0 0']);
+    await t.resolves(mirror.stop());
+  },
+);
+
 t.test('a mirror ends if its standby is dropped', async (t) => {
   const pair = await Pair.create(t, sites);
   const mirror = pair.start();
@@ -151,7 +181,10 @@ t.test('a standby without a lineage continues, and its switchover claims no proo
   await pair.sync();
   const before = await pair.state();
   assertMatch(t, await rehearseSwitchover(pair.options()), { claim: before.claim }, 'a dry run takes no claim');
-  const text = describePromotion(await switchOver(pair.options()), pair.name).join('\n');
+  const promotion = await switchOver(pair.options());
+  t.equal(classifyDataLoss(promotion), 'unknown');
+  t.equal(classifyDataLoss({ ...promotion, isLossless: false }), 'possible');
+  const text = describePromotion(promotion, pair.name).join('\n');
   t.match(text, /unknown whether the source ever went back/);
   t.notMatch(text, /no write was lost/);
   t.strictSame(await pair.entries(standby), ['a=v 0 0', 'z=v 0 0']);

@@ -16,9 +16,15 @@ import {
   rehearseSwitchover,
   switchOver,
 } from '../../mirror/promote.js';
-import { atSource, type SourceOptions } from '../../mirror/source.js';
-import { inspect, resetStandby, type StandbyOptions } from '../../mirror/standby.js';
-import { classifyLineage, describeLoss, describePromotion, listStatusNotes } from '../../mirror/statements.js';
+import { atSource, isSourceError, type SourceOptions } from '../../mirror/source.js';
+import { checkStandbyOf, inspect, resetStandby, type StandbyOptions } from '../../mirror/standby.js';
+import {
+  classifyDataLoss,
+  classifyLineage,
+  describeLoss,
+  describePromotion,
+  listStatusNotes,
+} from '../../mirror/statements.js';
 import {
   commonOptions,
   connectionOptions,
@@ -27,7 +33,7 @@ import {
   wholeNumber,
   withCluster,
 } from '../command_context.js';
-import { CommandError, exitCodes } from '../command_errors.js';
+import { chooseExitCode, CommandError, exitCodes } from '../command_errors.js';
 import { type Column, enumName, message, print, printOne, ProgressBar } from '../output.js';
 import { onStopSignal } from '../stop_signals.js';
 
@@ -98,6 +104,10 @@ async function withSourceAdmin<T>(connection: ConnectOptions, use: (admin: Admin
   return use(admin).finally(() => admin.close());
 }
 
+function findClusterId(connection: ConnectOptions): Promise<number> {
+  return withSourceAdmin(connection, ({ clusterId }) => Promise.resolve(clusterId));
+}
+
 function withStandby<T>(
   flags: MirrorFlags,
   command: Command,
@@ -115,7 +125,9 @@ function recordView(keyspace: string, record: MirrorRecord | undefined) {
     peer: record?.peer ?? null,
     completeUpTo: complete === undefined ? null : formatTime(complete.completeAtMs),
     sourceRevision: complete === undefined ? null : revisionText(complete.cursor),
+    // Scripts use this to tell a switchover from a forced promotion. `dataLoss` says what was proved.
     lossless: role === MirrorRole.PROMOTED ? record?.isLossless === true : null,
+    dataLoss: classifyDataLoss(record),
     lineage: classifyLineage(record),
   };
 }
@@ -147,35 +159,47 @@ const statusColumns: readonly Column<ReturnType<typeof statusView>>[] = [
   { title: 'LINEAGE', value: (s) => s.lineage ?? '-' },
 ];
 
+interface RunFlags extends MirrorFlags {
+  readonly replicas?: number;
+  readonly recopy?: boolean;
+  readonly keepRunning?: boolean;
+}
+
+const keepRunningVariable = 'SKERRY_MIRROR_KEEP_RUNNING';
+
 function runCommand(): Command {
   return pairCommand('run')
     .description('keep a standby keyspace in step with its source, until this process is stopped')
     .option('--replicas <count>', 'replicas of each shard, if the standby has to be created', wholeNumber(1))
     .option('--recopy', "copy again if the source's history no longer reaches the standby's cursor")
-    .action(
-      async (flags: MirrorFlags & { readonly replicas?: number; readonly recopy?: boolean }, command: Command) => {
-        const connection = sourceConnection(flags, command);
-        const findSourceClusterId = () => withSourceAdmin(connection, ({ clusterId }) => Promise.resolve(clusterId));
-        const source = { ...toSourceOptions(flags, connection), findSourceClusterId };
-        const stopping = new AbortController();
-        // A second signal ends the process immediately.
-        const removeHandlers = onStopSignal(() => {
-          removeHandlers();
-          stopping.abort();
-        });
-        let bar: ProgressBar | null = null;
-        const progress = (entries: number): void => (bar ??= new ProgressBar('entries copied', 0)).add(entries);
-        const log = (text: string): void => {
-          bar?.finish();
-          bar = null;
-          message(text);
-        };
-        const { replicas, recopy } = flags;
-        await withStandby(flags, command, (standby) =>
-          runMirror({ ...standby, ...source, replicas, recopy, progress, log, signal: stopping.signal }),
-        ).finally(removeHandlers);
-      },
-    );
+    .addOption(
+      new Option('--keep-running', 'wait instead of exiting after a promotion, or until a reset').env(
+        keepRunningVariable,
+      ),
+    )
+    .action(async (flags: RunFlags, command: Command) => {
+      const connection = sourceConnection(flags, command);
+      const findSourceClusterId = () => findClusterId(connection);
+      const source = { ...toSourceOptions(flags, connection), findSourceClusterId };
+      const stopping = new AbortController();
+      // A second signal ends the process immediately.
+      const removeHandlers = onStopSignal(() => {
+        removeHandlers();
+        stopping.abort();
+      });
+      let bar: ProgressBar | null = null;
+      const progress = (entries: number): void => (bar ??= new ProgressBar('entries copied', 0)).add(entries);
+      const log = (text: string): void => {
+        bar?.finish();
+        bar = null;
+        message(text);
+      };
+      const { replicas, recopy } = flags;
+      const keepRunning = flags.keepRunning === true && !isTurnedOff(command, 'keepRunning', keepRunningVariable);
+      await withStandby(flags, command, (standby) =>
+        runMirror({ ...standby, ...source, replicas, recopy, keepRunning, progress, log, signal: stopping.signal }),
+      ).finally(removeHandlers);
+    });
 }
 
 function statusCommand(): Command {
@@ -252,9 +276,20 @@ async function printDryRun(flags: PromoteFlags, command: Command): Promise<void>
 function copySettingsCommand(): Command {
   return pairCommand('copy-settings')
     .description("copy the users, tokens, roles and limits of the source keyspace to the standby's cluster")
-    .action((flags: MirrorFlags, command: Command) => {
+    .option('--confirm <name>', 'repeat the keyspace name to copy to a keyspace that was promoted')
+    .action((flags: MirrorFlags & { readonly confirm?: string }, command: Command) => {
       const connection = sourceConnection(flags, command);
       return withStandby(flags, command, async (standby) => {
+        const clusterId = await findClusterId(connection);
+        const record = await checkStandbyOf(standby, {
+          clusterId,
+          name: toSourceOptions(flags, connection).sourceName,
+        });
+        if (!isStandby(record) && flags.confirm !== flags.keyspace) {
+          const problem = `keyspace ${flags.keyspace} was promoted, and may be in use`;
+          const effect = 'this replaces its limits, and can restore revoked tokens';
+          throw new CommandError(exitCodes.usage, `${problem}: ${effect}; to do so, add --confirm ${flags.keyspace}`);
+        }
         const [copied, left]: [string[], string[]] = [[], []];
         for (const { problem, copy } of await findDifferences(flags, connection, standby)) {
           await copy?.();
@@ -271,14 +306,16 @@ async function promote(flags: PromoteFlags, command: Command): Promise<Promotion
   if (flags.force === true)
     return withStandby(flags, command, (standby) => forcePromotion(standby, flags.confirm === flags.keyspace));
   const connection = sourceConnection(flags, command, '; if the source is lost, use --force');
-  const sourceMeta = await atSource(MetaClient.connect(connection)).catch(suggestForce);
+  const sourceMeta = await atSource(MetaClient.connect(connection));
   return withStandby(flags, command, (standby) =>
     switchOver({ ...standby, ...toSourceOptions(flags, connection), sourceMeta }),
   ).finally(() => sourceMeta.close());
 }
 
+/** A source that rejects the credentials is alive, and forcing would leave both keyspaces writable. */
 function suggestForce(error: unknown): never {
-  message('a switchover needs the source; if it is lost, promote the standby with --force');
+  if (isSourceError(error) && chooseExitCode(error) === exitCodes.unavailable)
+    message('a switchover needs the source; if it is lost, promote the standby with --force');
   throw error;
 }
 
@@ -289,8 +326,8 @@ function promoteCommand(): Command {
     .option('--confirm <name>', "with --force at a switchover's source: confirm that its standby is lost")
     .option('--dry-run', 'change nothing; make the checks, and list what applications would miss')
     .action(async (flags: PromoteFlags, command: Command) => {
-      if (flags.dryRun === true) return printDryRun(flags, command);
-      const promotion = await promote(flags, command);
+      if (flags.dryRun === true) return printDryRun(flags, command).catch(suggestForce);
+      const promotion = await promote(flags, command).catch(suggestForce);
       await printOne(recordView(flags.keyspace, promotion), recordColumns);
       for (const line of describePromotion(promotion, flags.keyspace)) message(line);
     });
@@ -316,9 +353,17 @@ function resetCommand(): Command {
     });
 }
 
+/** The default command would take a misspelled one for its own argument. */
+function rejectUnknownCommand({ args: [word], commands }: Command): void {
+  const names = commands.map((command) => command.name());
+  if (word === undefined || word.startsWith('-') || word === 'help' || names.includes(word)) return;
+  throw new CommandError(exitCodes.usage, `unknown command '${word}': use one of ${names.join(', ')}`);
+}
+
 export function mirrorCommand(): Command {
   return new Command('mirror')
     .description('keep a standby of a keyspace in this cluster, and promote it')
+    .hook('preSubcommand', rejectUnknownCommand)
     .addCommand(runCommand(), { isDefault: true })
     .addCommand(statusCommand())
     .addCommand(copySettingsCommand())
