@@ -88,7 +88,8 @@ export async function findFork(log: SourceLog, lineage: MirrorLineage): Promise<
 
 /**
  * Returns the change of a record that stores a fork. Cluster version 6 drops the lineage, so the fork is also
- * stored in fields that it keeps: a standby has no other use for `consistentAt`, and a damaged copy starts over.
+ * stored in fields that it keeps: a standby has no other use for `consistentAt`, and a damaged copy starts
+ * over.
  */
 export function markFork({ role }: MirrorRecord, lineage: MirrorLineage, fork: LineageFork): Partial<MirrorRecord> {
   const mark = role === MirrorRole.STANDBY ? { consistentAt: fork.upTo } : { isDamaged: true };

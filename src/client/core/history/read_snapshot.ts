@@ -76,7 +76,7 @@ export class ReadSnapshot {
     this.#usedAtMs = core.runtime.nowMs();
   }
 
-  /** The time limit applies to the whole call. `waitsForRoom` retries while the stores have too many snapshots. */
+  /** The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. */
   static async open(
     core: ClientCore,
     span: KeySpan,
