@@ -233,3 +233,6 @@ assert(argumentBytesMax <= requestBytesMax, 'the largest value fits a request');
 /** How long a store tries to put back an element that it popped for a client that has disconnected. */
 export const giveBackMsMax = 24 * 60 * 60 * 1000;
 export const giveBackDelays = { firstMs: 50, maxMs: 5_000 } as const;
+
+/** The gaps that one `cjson.encode` fills with null if a script allows sparse arrays. Each takes memory. */
+export const jsonGapsMax = 1_000_000;

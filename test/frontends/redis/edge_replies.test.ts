@@ -73,6 +73,26 @@ t.test('the Lua libraries round ties to even, take numbers in strings, and keep 
   t.equal(await run(String.raw`cjson.decode('"\255\\u00e9\\\\u00e9"')`), '$9 \xff\xc3\xa9\\u00e9');
 });
 
+t.test('the settings of cjson apply until the end of the script', async (t) => {
+  // A script that sorts runs on a worker thread.
+  for (const prefix of ['', 'table.sort({})']) {
+    const run = async (setting: string, expression: string): Promise<string> =>
+      (await client.call('EVAL', `${prefix} cjson.${setting} return cjson.${expression}`, '0')).replace(/^\$\d+ /, '');
+    t.equal(await run('encode_number_precision(3)', 'encode({math.pi, 12345, 1.125})'), '[3.14,1.23e+04,1.12]');
+    t.equal(await run('encode_number_precision(1)', 'encode({2.5, 3.5, 96})'), '[2,4,1e+02]');
+    t.equal(await run('encode_keep_buffer(false)', 'encode_number_precision()'), ':14');
+    t.equal(await run('encode_sparse_array(true)', 'encode({[20] = 1})'), '{"20":1}');
+    t.equal(await run('encode_sparse_array(true, 1, 0)', 'encode({[2] = 1})'), '{"2":1}');
+    t.equal(await run('encode_sparse_array(nil, 0)', 'encode({[11] = 1})'), `[${'null,'.repeat(10)}1]`);
+    t.match(await run('encode_sparse_array(nil, 0)', 'encode({[2e9] = 1})'), /more than 1000000 gaps/);
+    t.equal(await run('encode_invalid_numbers(true)', 'encode({0/0, 1/0, -1/0})'), '[nan,inf,-inf]');
+    t.equal(await run('encode_invalid_numbers("null")', 'encode({1/0})'), '[null]');
+    t.match(await run('encode_max_depth(1)', 'encode({{}})'), /excessive nesting \(2\)/);
+    t.match(await run('decode_max_depth(1)', 'decode("[[]]")'), /too many nested data structures \(2\)/);
+    t.match(await run('encode_number_precision(15)', 'null'), /expected integer between 1 and 14/);
+  }
+});
+
 t.test('LPOS rejects a rank that cannot be negated', async (t) => {
   t.match(await call('LPOS none a RANK -9223372036854775808'), /^-ERR value is out of range, /);
   t.equal(await call('LPOS none a RANK -9223372036854775807'), '$-1');

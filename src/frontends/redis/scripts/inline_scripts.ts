@@ -8,6 +8,7 @@ import {
   inlineSliceMsMax,
   inlineSourceBytesMax,
 } from '../limits.js';
+import { defaultJsonSettings, type JsonState } from './json_settings.js';
 import { scriptLibraries } from './libraries.js';
 import { LuaMachine, suspend } from './lua_machine.js';
 import { estimateBytes, toLuaList, type LuaFunction, toLuaRecord } from './lua_value.js';
@@ -25,6 +26,7 @@ function moveToThread(): never {
 class InlineInterpreter {
   readonly #runtime: Runtime;
   readonly #store: ScriptCallTarget = { protocol: 2, call: moveToThread, log: moveToThread };
+  readonly #json: JsonState = { settings: defaultJsonSettings };
   #pending: { readonly call: ScriptCall; readonly isProtected: boolean } | null = null;
   #resumedAtMs = 0;
   readonly #machine: Promise<LuaMachine>;
@@ -40,7 +42,7 @@ class InlineInterpreter {
       };
     const redis = { ...redisLibrary(this.#store), call: calling(false), pcall: calling(true) };
     this.#machine = LuaMachine.create(
-      { ...scriptLibraries(redis), inline: { to_thread: moveToThread } },
+      { ...scriptLibraries(redis, this.#json), inline: { to_thread: moveToThread } },
       { instructions: inlineInstructionsMax, bytes: inlineBytesPerScriptMax },
       {
         sandbox: inlineSandbox,
@@ -55,6 +57,7 @@ class InlineInterpreter {
     const machine = await this.#machine;
     const runtime = this.#runtime;
     this.#store.protocol = 2;
+    this.#json.settings = defaultJsonSettings;
     this.#resumedAtMs = runtime.nowMs();
     let step = machine.start(source, { KEYS: toLuaList(keys), ARGV: toLuaList(args) });
     while (step.state === 'suspended' && this.#pending !== null) {

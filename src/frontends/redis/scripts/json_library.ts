@@ -1,51 +1,62 @@
-import {
-  isTable,
-  toLuaList,
-  LuaError,
-  type LuaFunction,
-  type LuaTable,
-  type LuaValue,
-  numberText,
-  stringArgument,
-} from './lua_value.js';
+import { jsonGapsMax } from '../limits.js';
+import { defaultJsonSettings, jsonSettingFunctions, type JsonSettings, type JsonState } from './json_settings.js';
+import type { LuaLibraries } from './lua_machine.js';
+import { isTable, toLuaList, LuaError, type LuaTable, type LuaValue, numberText, stringArgument } from './lua_value.js';
 
-const nestingMax = 1_000;
-/** An array is too sparse if it is longer than this and mostly consists of gaps. */
-const sparseFrom = 10;
-const sparseRatio = 2;
+/** One call of `cjson.encode`. */
+interface Encoding {
+  readonly settings: JsonSettings;
+  /** The gaps in the arrays that only changed settings allow. */
+  gaps: number;
+}
 
 /** Unlike JSON.stringify(), cjson also escapes slashes and DEL. */
 function encodeString(text: string): string {
   return JSON.stringify(text).replaceAll('/', '\\/').replaceAll('\x7f', '\\u007f');
 }
 
+function encodeNumber(value: number, { digits, encodesInvalid }: JsonSettings): string {
+  if (Number.isFinite(value)) return numberText(value, digits);
+  if (encodesInvalid === false) throw new LuaError('Cannot serialise number: must not be NaN or Inf');
+  if (encodesInvalid === 'null') return 'null';
+  return Number.isNaN(value) ? 'nan' : value > 0 ? 'inf' : '-inf';
+}
+
+function isTooSparse(length: number, values: number, { sparseFrom, sparseRatio }: JsonSettings): boolean {
+  return sparseRatio > 0 && length > sparseFrom && length > values * sparseRatio;
+}
+
 /** Returns a table as a JSON array, or null if it must be encoded as an object. */
-function toJsonArray({ list, fields }: LuaTable): readonly LuaValue[] | null {
+function toJsonArray({ list, fields }: LuaTable, encoding: Encoding): readonly LuaValue[] | null {
   if (fields.length === 0) return list.length > 0 ? list : null;
   let length = list.length;
   for (const [key] of fields) {
     if (typeof key !== 'number' || !Number.isInteger(key) || key < 1) return null;
     length = Math.max(length, key);
   }
-  if (length > sparseFrom && length > (list.length + fields.length) * sparseRatio) {
+  const values = list.length + fields.length;
+  if (isTooSparse(length, values, encoding.settings)) {
+    if (encoding.settings.convertsSparse) return null;
     throw new LuaError('Cannot serialise table: excessively sparse array');
+  }
+  if (isTooSparse(length, values, defaultJsonSettings)) encoding.gaps += length - values;
+  if (encoding.gaps > jsonGapsMax) {
+    throw new LuaError(`Cannot serialise table: sparse arrays have more than ${jsonGapsMax} gaps; use string keys`);
   }
   const byKey = new Map(fields);
   return Array.from({ length }, (_, at) => list[at] ?? byKey.get(at + 1) ?? null);
 }
 
-function encode(value: LuaValue, nesting: number): string {
+function encode(value: LuaValue, nesting: number, encoding: Encoding): string {
+  const { settings } = encoding;
   if (value === null) return 'null';
   if (typeof value === 'boolean') return String(value);
   if (typeof value === 'string') return encodeString(value);
-  if (typeof value === 'number') {
-    if (Number.isFinite(value)) return numberText(value);
-    throw new LuaError('Cannot serialise number: must not be NaN or Inf');
-  }
+  if (typeof value === 'number') return encodeNumber(value, settings);
   if (!isTable(value)) throw new LuaError('Cannot serialise function: type not supported');
-  if (nesting > nestingMax) throw new LuaError(`Cannot serialise, excessive nesting (${nesting})`);
-  const array = toJsonArray(value);
-  if (array !== null) return `[${array.map((one) => encode(one, nesting + 1)).join(',')}]`;
+  if (nesting > settings.encodeDepthMax) throw new LuaError(`Cannot serialise, excessive nesting (${nesting})`);
+  const array = toJsonArray(value, encoding);
+  if (array !== null) return `[${array.map((one) => encode(one, nesting + 1, encoding)).join(',')}]`;
   const all: readonly (readonly [LuaValue, LuaValue])[] = [
     ...value.list.map((one, at) => [at + 1, one] as const),
     ...value.fields,
@@ -54,16 +65,19 @@ function encode(value: LuaValue, nesting: number): string {
     if (typeof key !== 'string' && typeof key !== 'number') {
       throw new LuaError('Cannot serialise table: table key must be a number or string');
     }
-    return `${encodeString(typeof key === 'number' ? numberText(key) : key)}:${encode(one, nesting + 1)}`;
+    const name = typeof key === 'number' ? encodeNumber(key, settings) : key;
+    return `${encodeString(name)}:${encode(one, nesting + 1, encoding)}`;
   });
   return `{${members.join(',')}}`;
 }
 
 /** Converts the result of JSON.parse() to a Lua value. */
-function toLuaValue(parsed: unknown): LuaValue {
+function toLuaValue(parsed: unknown, nesting: number, nestingMax: number): LuaValue {
   if (typeof parsed !== 'object' || parsed === null) return parsed as null | boolean | number | string;
-  if (Array.isArray(parsed)) return toLuaList(parsed.map(toLuaValue));
-  const fields = Object.entries(parsed).map(([key, value]) => [toLuaValue(key), toLuaValue(value)] as const);
+  if (nesting > nestingMax) throw new LuaError(`Found too many nested data structures (${nesting})`);
+  const convert = (value: unknown): LuaValue => toLuaValue(value, nesting + 1, nestingMax);
+  if (Array.isArray(parsed)) return toLuaList(parsed.map(convert));
+  const fields = Object.entries(parsed).map(([key, value]) => [key, convert(value)] as const);
   return { list: [], fields };
 }
 
@@ -77,26 +91,21 @@ function escapeBytewise(text: string): string {
 }
 
 /** As in cjson, strings keep their bytes even if these are not valid UTF-8. */
-function decode(text: string): LuaValue {
+function decode(text: string, { decodeDepthMax }: JsonSettings): LuaValue {
   try {
-    return toLuaValue(JSON.parse(escapeBytewise(text)));
+    return toLuaValue(JSON.parse(escapeBytewise(text)), 1, decodeDepthMax);
   } catch (error) {
+    if (error instanceof LuaError) throw error;
     throw new LuaError(`Expected value but found invalid token: ${error instanceof Error ? error.message : ''}`);
   }
 }
 
-const none: LuaFunction = () => [];
-
-/** The commonly used part of `cjson`. Its settings are accepted but ignored. */
-export const jsonLibrary = {
-  null: null,
-  encode: ((args) => [encode(args[0], 1)]) satisfies LuaFunction,
-  decode: ((args) => [decode(stringArgument(args))]) satisfies LuaFunction,
-  encode_keep_buffer: none,
-  encode_max_depth: none,
-  decode_max_depth: none,
-  encode_number_precision: none,
-  encode_sparse_array: none,
-  encode_invalid_numbers: none,
-  decode_invalid_numbers: none,
-};
+/** The commonly used part of `cjson`. */
+export function jsonLibrary(state: JsonState): LuaLibraries[string] {
+  return {
+    null: null,
+    encode: (args) => [encode(args[0], 1, { settings: state.settings, gaps: 0 })],
+    decode: (args) => [decode(stringArgument(args), state.settings)],
+    ...jsonSettingFunctions(state),
+  };
+}

@@ -43,13 +43,20 @@ export class LuaError extends Error {
 /** A function that scripts can call. @throws LuaError */
 export type LuaFunction = (args: readonly LuaValue[]) => readonly LuaValue[];
 
-const digits = 14;
+/** The significant digits with which Lua formats a number. */
+export const numberDigitsMax = 14;
 
-/** Formats a number like C's %.14g. */
-export function numberText(given: number): string {
+/** By the number of digits, minus 1: matches what follows them in an exact tie, if the last one is even. */
+const tiesAfterEven = Array.from(
+  { length: numberDigitsMax },
+  (_, at) => new RegExp(`(?<=${at === 0 ? '[02468]\\.' : `\\.\\d{${at - 1}}[02468]`})50+(?=e)`),
+);
+
+/** Formats a finite number like C's %.14g, or with fewer digits. */
+export function numberText(given: number, digits: number = numberDigitsMax): string {
   if (Number.isInteger(given) && Math.abs(given) < 10 ** digits) return String(given);
   // C rounds an exact tie to an even digit, and JavaScript away from zero.
-  const value = Number(given.toExponential(100).replace(/(?<=\.\d{12}[02468])50+(?=e)/, ''));
+  const value = Number(given.toExponential(100).replace(tiesAfterEven[digits - 1] ?? '', ''));
   const [mantissa = '', exponentText] = value.toExponential(digits - 1).split('e');
   const exponent = Number(exponentText);
   const short = (text: string): string => (text.includes('.') ? text.replace(/\.?0+$/, '') : text);

@@ -73,6 +73,7 @@ for _, library in ipairs({ coroutine, os, struct }) do
 end
 for name in string.gmatch('loadstring getfenv setfenv collectgarbage gcinfo', '%S+') do _G[name] = to_thread end
 table.sort, table.foreach, table.foreachi, table.setn = to_thread, to_thread, to_thread, to_thread
+cjson.encode_sparse_array = to_thread
 
 local function unless_failed(ok, ...)
   if not ok then to_thread() end

@@ -1,6 +1,7 @@
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { must } from '../../../base/assert.js';
 import { CallChannel } from './call_channel.js';
+import { defaultJsonSettings, type JsonState } from './json_settings.js';
 import { scriptLibraries } from './libraries.js';
 import { scriptLogsMax } from '../limits.js';
 import { LuaMachine } from './lua_machine.js';
@@ -49,12 +50,14 @@ const store: ScriptCallTarget = {
   },
 };
 
-const machine = await LuaMachine.create(scriptLibraries(redisLibrary(store)), limits);
+const json: JsonState = { settings: defaultJsonSettings };
+const machine = await LuaMachine.create(scriptLibraries(redisLibrary(store), json), limits);
 
 send({ type: 'ready' });
 
 function run({ source, keys, args }: ScriptRun): FromScript {
   store.protocol = 2;
+  json.settings = defaultJsonSettings;
   logged = 0;
   try {
     const outcome = machine.run(source, { KEYS: toLuaList(keys), ARGV: toLuaList(args) });
