@@ -66,9 +66,9 @@ function sampleOf(page: string, name: string): number {
   return Number(line?.slice(line.lastIndexOf(' ') + 1) ?? NaN);
 }
 
-/** Names of metrics in a PromQL expression. */
+/** Names of metrics in a PromQL expression. `skerry_cluster` is a label that Prometheus adds to a target. */
 function namesIn(expression: string): string[] {
-  return (expression.match(/\b(?:skerry|process|nodejs)_[a-z0-9_]+/g) ?? []).map((name) =>
+  return (expression.match(/\b(?!skerry_cluster\b)(?:skerry|process|nodejs)_[a-z0-9_]+/g) ?? []).map((name) =>
     name.replace(/(?<=_seconds|_bytes)_(bucket|sum|count)$/, ''),
   );
 }
