@@ -5,7 +5,7 @@ import { connectionLockOwnersMax, rollbackRecordsMax } from '../../../store/limi
 import { ConnectionLocks } from '../../../store/transactions/connection_locks.js';
 import { RollbackRecords } from '../../../store/transactions/rollback_records.js';
 import { SimWorld } from '../../client/support/sim_world.js';
-import { furtherTest, variants } from '../../support/rounds.js';
+import { hasAllRounds, variants } from '../../support/rounds.js';
 
 const keys = ['a', 'h', 'z'];
 
@@ -54,10 +54,8 @@ for (const [size, extraKeys] of variants([
   });
 }
 
-await furtherTest(
-  t,
-  'the commit of a live client that loses one connection at any point is applied once',
-  async (t) => {
+if (hasAllRounds) {
+  await t.test('the commit of a live client that loses one connection at any point is applied once', async (t) => {
     const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
     const { rpc } = world.cluster.net;
     const runtime = world.newProcess();
@@ -85,8 +83,8 @@ await furtherTest(
     }
     t.ok(rollbacks > 0, 'some attempts were rolled back');
     client.close();
-  },
-);
+  });
+}
 
 await t.test('a primary rejects the commit of a transaction that a store has rolled back', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['g', 'm'] });

@@ -225,7 +225,7 @@ export class WatchPart {
    * the rows must be rescanned. Otherwise returns null.
    */
   async #read(feed: WatchFeed, since: number): Promise<number | null> {
-    if (feed.isClosed) return null;
+    if (this.#isClosed()) return null;
     const unseen = new Set(this.#known.keys());
     let rescanFrom: number | null = null;
     for await (const rows of this.#pages()) {
