@@ -30,7 +30,7 @@ export interface ShardOperation<Request = unknown> {
   cost(request: Request): number;
   /** Whether the request is counted, but admitted even above the rate limit. */
   bypassesRateLimit?(request: Request): boolean;
-  /** Is told if the grants, the validation or the rate limit have rejected the request. */
+  /** Is notified if the grants, the validation or the rate limit have rejected the request. */
   rejected?(request: Request, machine: ShardStateMachine, caller: Caller, error: TypedError): void;
   /** The fast path: responds synchronously, without admission or a deadline, or returns false. */
   serveNow?(request: Request, op: WireOp, machine: ShardStateMachine, group: ShardGroup, caller: Caller): boolean;

@@ -170,7 +170,7 @@ export const scriptsKnownBytesMax: number = 64 * 1024 * 1024;
 /** A key is shared if this many runs of a script in a row have changed it. Only a run's first keys count. */
 export const sharedRowRunsMin = 3;
 export const sharedRowsMax = 8;
-/** The bytes of a source or key by which those runs are told apart. A digest fits completely. */
+/** The bytes of a source or key that distinguish those runs. A digest fits completely. */
 export const scriptNameBytes = 128;
 /** The lines that one script can log. Further lines are dropped. */
 export const scriptLogsMax = 1_000;

@@ -7,7 +7,7 @@ import { atSource } from './source.js';
 /**
  * Compares the users, roles and limits of a source keyspace with those of its standby.
  *
- * Copying removes no access, and gives nobody more than the source does. Two clusters can use one name for
+ * Copying removes no access, and grants no user more than the source does. Two clusters can use one name for
  * different people, so a role or user that has more at the standby is left to the administrator.
  */
 

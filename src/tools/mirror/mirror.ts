@@ -68,7 +68,14 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
 ]);
 
 /** Refusals that a restart cannot fix. They last until a command changes the standby's record. */
-const lastingRefusals = ['PROMOTED', 'FORKED', 'SOURCE_DROPPED', 'OTHER_SOURCE', 'CURSOR_EXPIRED', 'STANDBY_DAMAGED'];
+const lastingRefusals: readonly MirrorRefusal['reason'][] = [
+  'PROMOTED',
+  'FORKED',
+  'SOURCE_DROPPED',
+  'OTHER_SOURCE',
+  'CURSOR_EXPIRED',
+  'STANDBY_DAMAGED',
+];
 
 /**
  * Runs until the signal is aborted or the standby is promoted. Once both keyspaces have been opened, it waits

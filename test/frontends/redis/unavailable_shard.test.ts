@@ -9,6 +9,7 @@ import { PipelineQueue } from '../../../src/frontends/redis/pipeline_queue.js';
 import { RedisError, type Reply } from '../../../src/frontends/redis/protocol/reply.js';
 import { ShardProbes } from '../../../src/frontends/redis/shard_probes.js';
 import type { SlotQueues, Task } from '../../../src/frontends/redis/slot_queues.js';
+import { until } from '../../placement/support/running_members.js';
 import { queuesFor, redisFor } from './support.js';
 
 t.test('a pipeline that waits for an unavailable shard does not delay other connections', async (t) => {
@@ -27,7 +28,7 @@ t.test('a pipeline that waits for an unavailable shard does not delay other conn
   await other.ping();
   const late = [script, scripting.set(afterScript, 'late')];
   const pipeline = waiting.pipeline().set(before, 'early').set(lost, 'late').set(after, 'late').exec();
-  while ((await other.get(before)) === null);
+  await until('the first write is applied', async () => (await other.get(before)) !== null);
   t.strictSame(await other.pipeline().getset(after, 1).getset(afterScript, 1).get(before).exec(), [
     [null, null],
     [null, null],

@@ -85,6 +85,7 @@ t.test('an unavailable shard of one database does not affect DBSIZE in another',
   await lost.kill();
   const late = Promise.allSettled([waiting.dbsize()]);
   t.equal(await other.dbsize(), 1);
+  t.equal(await Promise.race([late, other.ping()]), 'PONG', 'DBSIZE still waits in database 0');
   await lost.start();
   await late;
 });

@@ -10,7 +10,7 @@ async function putRole(admin: AdminClient, name: string, ...texts: string[]): Pr
   await admin.changeAccess({ $case: 'putRole', value: { name, grants } });
 }
 
-t.test('users, roles and limits are copied, but nobody gets more than at the source', async (t) => {
+t.test('users, roles and limits are copied, but no user gets more than at the source', async (t) => {
   const sites = await startSites(t);
   const [from, to] = [sites[0].saved.admin, sites[1].saved.admin];
   await Pair.create(t, sites, {}, 'orders');
