@@ -33,6 +33,14 @@ export const labelBytesMax = 256;
 /** The longest address that a store may register. */
 export const addressBytesMax = 512;
 
+/**
+ * The work that one PacedWork does in an iteration of the event loop, in visits to a shard. A visit takes a
+ * few microseconds, so several of them together stay far below the election timeout.
+ */
+export const workPerTurnMax: number = 4_096;
+/** The pairs of a keyspace and a store that one round of scattering examines. The next round continues. */
+export const scatterPairsPerRoundMax = 16_384;
+
 /** Maximum uncommitted proposals of a member. Above this limit, callers get ServerIsBusy. */
 export const proposalsInFlightMax = 4_096;
 /** The timeout of a request without a deadline, in milliseconds. */

@@ -28,6 +28,7 @@ import { GenerationCheck } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
 import type { MemberConnections } from '../members/member_connections.js';
 import { Membership } from '../members/placement_membership.js';
+import { PacedWork } from '../paced_work.js';
 import { PlacementStateMachine } from './placement_state_machine.js';
 import { Proposer } from './proposer.js';
 import { RemovalWatch } from '../members/removal_watch.js';
@@ -93,6 +94,8 @@ export class PlacementMember {
   readonly leaders = new LeaderTable();
   readonly feed: RouteFeed;
   readonly waiters: Waiters;
+  /** Runs the requests whose work grows with the cluster. */
+  readonly paced: PacedWork;
   readonly proposer: Proposer;
   readonly generationCheck: GenerationCheck;
   readonly options: PlacementMemberOptions;
@@ -141,6 +144,7 @@ export class PlacementMember {
       () => this.memberList(),
     );
     this.waiters = new Waiters(runtime);
+    this.paced = new PacedWork(runtime);
     this.proposer = new Proposer(group, () => this.leaderAddress());
     this.generationCheck = new GenerationCheck({
       ...options,

@@ -5,7 +5,7 @@ import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, keyspaceNotFound, placementUnavailable } from '../../src/model/wire_errors.js';
 import { CreateKeyspaceRequest } from '../../src/net/gen/skerry/v1/admin.js';
 import { Partitioning, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
-import { placeInitially } from '../planning/initial_placement.js';
+import { placeInSteps } from '../planning/initial_placement.js';
 import { distinctHosts, distinctValues } from '../planning/isolation.js';
 import type { LeaderWork } from './leader_work.js';
 import {
@@ -19,6 +19,7 @@ import {
 } from '../limits.js';
 import { leaderRank } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText, type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
+import type { Steps } from '../paced_work.js';
 import type { ShardPlan } from '../state/commands.js';
 import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../state/state_records.js';
 import type { LeaderContext } from '../services/unary.js';
@@ -168,7 +169,9 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
 /** Plans the placement of the keyspace's shards, after the stores have had time to report. */
 export async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
   await waitForStores(ctx, spec.rules);
-  return planShards(ctx.work, spec);
+  const plans = await ctx.member.paced.run(planShards(ctx.work, spec));
+  if (ctx.member.leading !== ctx.work) throw new TypedFailure(placementUnavailable(ctx.member.leaderAddress()));
+  return plans;
 }
 
 /** Returns one line for each store that gets replicas. */
@@ -190,12 +193,12 @@ export function describePlan(plans: readonly ShardPlan[]): string[] {
     );
 }
 
-function planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec): ShardPlan[] {
+function* planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec): Steps<ShardPlan[]> {
   const loads = [...storeLoads(work.view, work.planner.table).values()].filter(
     (load) => load.acceptsReplicas && hasLabels(load.store, rules.votersOn),
   );
   const stores = loads.map((load) => load.store);
-  const placed = placeInitially({ seed: name, shards: startKeys.length, rules, loads });
+  const placed = yield* placeInSteps({ seed: name, shards: startKeys.length, rules, loads });
   const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
   if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a rejection'));
   return startKeys.map((startKey, i) => ({

@@ -6,6 +6,7 @@ import { computeZoneExcess } from './rules/fit.js';
 import { hasLeaderRules, leaderRank, selectBestRanked } from './rules/leader_rank.js';
 import type { PlacementRules } from './rules/placement_rules.js';
 import { computePenalty, locationClass } from './rules/refinements.js';
+import { finish, type Steps } from '../paced_work.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 
@@ -45,6 +46,11 @@ interface Bin {
 
 /** Returns the store ids of each shard, leader first, or null if there are fewer hosts than replicas. */
 export function placeInitially(options: InitialPlacement): number[][] | null {
+  return finish(placeInSteps(options));
+}
+
+/** Like placeInitially(), whose cost is the number of shards times the number of stores. */
+export function* placeInSteps(options: InitialPlacement): Steps<number[][] | null> {
   const { loads, shards, rules } = options;
   const replicaCount = rules.voters;
   if (distinctHosts(loads.map((l) => l.store)) < replicaCount) return null;
@@ -69,9 +75,10 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
     const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules, onePerLocation);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
+    yield bins.size;
   }
-  balanceBins(placed, [...bins.values()], rules);
-  const leaders = chooseFirstLeaders(placed, rules);
+  yield* balanceBins(placed, [...bins.values()], rules);
+  const leaders = yield* chooseFirstLeaders(placed, rules);
   return placed.map((chosen, i) => {
     const first = must(leaders[i], 'a first leader');
     return [first, ...chosen.filter((bin) => bin !== first)].map((bin) => bin.store.storeId);
@@ -187,11 +194,12 @@ function toStores(bins: readonly Bin[]): StoreRecord[] {
 const balancingPassesMax = 16;
 
 /** Moves single replicas from stores above their share to stores below it, where hosts and zones allow. */
-function balanceBins(placed: Bin[][], bins: readonly Bin[], rules: PlacementRules): void {
+function* balanceBins(placed: Bin[][], bins: readonly Bin[], rules: PlacementRules): Steps {
   let moved = true;
   for (let pass = 0; moved && pass < balancingPassesMax; pass++) {
     moved = false;
     for (const chosen of placed) {
+      yield Math.ceil(bins.length / 8);
       for (const [i, from] of chosen.entries()) {
         const to = lessLoaded(chosen, from, bins, rules);
         if (to === null) continue;
@@ -229,7 +237,7 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
 }
 
 /** Assigns each shard's leader to the store with the smallest share of leaders, then evens out the shares. */
-function chooseFirstLeaders(placed: readonly (readonly Bin[])[], rules: PlacementRules): Bin[] {
+function* chooseFirstLeaders(placed: readonly (readonly Bin[])[], rules: PlacementRules): Steps<Bin[]> {
   const successors = placed.map((chosen) => selectBestRanked(rules, chosen));
   const leaders = successors.map((chosen) => {
     const first = smallestShare(chosen);
@@ -238,6 +246,7 @@ function chooseFirstLeaders(placed: readonly (readonly Bin[])[], rules: Placemen
   });
   let moved = true;
   for (let pass = 0; moved && pass < balancingPassesMax; pass++) {
+    yield placed.length;
     moved = false;
     for (const [i, chosen] of successors.entries()) {
       const from = must(leaders[i], 'a first leader');

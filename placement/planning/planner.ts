@@ -2,7 +2,8 @@ import type { Logger } from '../../src/base/logger.js';
 import { PlanningContext } from './planning_context.js';
 import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
-import type { Blocked } from './checkers/check_result.js';
+import { BlockedShards } from './blocked_shards.js';
+import { type CheckResult, checkWork } from './checkers/check_result.js';
 import { checksPerTickMax, patrolPerTickMax, retriesPerTickMax } from '../limits.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
@@ -41,10 +42,11 @@ const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders
 export class Planner {
   readonly table: OperatorTable;
   readonly controller: OperatorController;
-  /** The shards whose repair is currently blocked. */
-  readonly blocked = new Map<number, Blocked>();
+  readonly blocked = new BlockedShards();
   #options: PlannerOptions;
   readonly #toCheck = new Set<number>();
+  /** The shards of changed stores that have not been added to #toCheck yet, by store. */
+  readonly #storesToCheck = new Map<number, Iterator<number>>();
   #patrol: IterableIterator<{ readonly shardId: number }> | null = null;
   /** The shards whose repair is throttled by a concurrency limit. */
   readonly #waiting = new Set<number>();
@@ -93,7 +95,7 @@ export class Planner {
 
   /** Called when a store's state has changed. Its shards are checked without waiting for the patrol. */
   storeChanged(storeId: number): void {
-    for (const shardId of this.#options.view.state.shards.idsOn(storeId)) this.#toCheck.add(shardId);
+    this.#storesToCheck.set(storeId, this.#options.view.state.shards.idsOn(storeId).values());
   }
 
   shardRemoved(shardId: number): void {
@@ -108,14 +110,15 @@ export class Planner {
     this.controller.tick();
     if (!view.isWarmedUp()) return;
     this.#noticeDownStores();
+    this.#takeFromStores();
     this.#takeWaiting();
     this.#fillFromPatrol();
     const context = this.context();
     let left = checksPerTickMax;
     for (const shardId of this.#toCheck) {
-      if (left-- === 0) break;
+      if (left <= 0) break;
       this.#toCheck.delete(shardId);
-      this.#check(shardId, context);
+      left -= this.#check(shardId, context);
     }
   }
 
@@ -134,12 +137,18 @@ export class Planner {
     }
   }
 
-  #check(shardId: number, context: PlanningContext): void {
+  /** Returns the cost of the check. */
+  #check(shardId: number, context: PlanningContext): number {
     const { view, loads } = context;
     const shard = view.state.shards.get(shardId);
-    if (shard === undefined || view.state.keyspaces.get(shard.keyspaceId)?.phase !== 'ready') return;
-    if (this.table.onShard(shardId) !== undefined) return;
+    if (shard === undefined || view.state.keyspaces.get(shard.keyspaceId)?.phase !== 'ready') return 1;
+    if (this.table.onShard(shardId) !== undefined) return 1;
     const result = checkShard(context, shard);
+    this.#act(shardId, result, context);
+    return checkWork(result, loads.size);
+  }
+
+  #act(shardId: number, result: CheckResult, { view, loads }: PlanningContext): void {
     if (result.kind === 'blocked') {
       this.blocked.set(shardId, result);
       return;
@@ -170,6 +179,17 @@ export class Planner {
       } else {
         this.#downStores.delete(store.storeId);
       }
+    }
+  }
+
+  #takeFromStores(): void {
+    let left = checksPerTickMax;
+    for (const [storeId, shardIds] of this.#storesToCheck) {
+      for (let next = shardIds.next(); next.done !== true; next = shardIds.next()) {
+        this.#toCheck.add(next.value);
+        if (--left === 0) return;
+      }
+      this.#storesToCheck.delete(storeId);
     }
   }
 

@@ -19,6 +19,7 @@ export class PlanningContext {
   readonly loads: Map<number, StoreLoad>;
   /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
+  #openStores: number | undefined;
   readonly #values = new Map<string, number>();
   readonly #machineCounts = new Map<string, number>();
 
@@ -44,8 +45,8 @@ export class PlanningContext {
    */
   targetShardCount({ partitioning }: ShardRecord): number {
     if (partitioning === Partitioning.HASH) return 0;
-    const open = [...this.loads.values()].filter((load) => load.acceptsReplicas).length;
-    return Math.min(growingShardsMax, open * this.sizes.perStore);
+    this.#openStores ??= [...this.loads.values()].filter((load) => load.acceptsReplicas).length;
+    return Math.min(growingShardsMax, this.#openStores * this.sizes.perStore);
   }
 
   /** Counts the machines of the stores that can accept a voter. */

@@ -26,7 +26,7 @@ export async function setPolicy(
   const keyspace = member.state.keyspaces.findNamed(name);
   const rules = checkPolicy(policy);
   checkPolicyFits(member, rules);
-  const changes = planPolicy(work.planner.context(), keyspace.keyspaceId, rules);
+  const changes = await member.paced.run(planPolicy(work.planner.context(), keyspace.keyspaceId, rules));
   if (plan) return { changes };
   await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId: keyspace.keyspaceId, rules });
   work.events.add('keyspace', `the policy of keyspace ${name} was set`, { user: caller.author.user });

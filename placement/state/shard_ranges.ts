@@ -1,60 +1,74 @@
-import { assert, must } from '../../src/base/assert.js';
-import { firstIndex } from '../../src/base/first_index.js';
+import { assert } from '../../src/base/assert.js';
+import { BTree } from '../../src/base/btree.js';
 
-/** The shards of one keyspace by start key. It is a sorted array, because lookups far outnumber changes. */
-export class ShardRanges {
-  readonly #starts: Buffer[] = [];
-  readonly #ids: number[] = [];
+/** Shard ids in the order of a key. An iteration may be paused while the index changes. */
+export class ShardIndex<Key> {
+  protected readonly tree: BTree<Key, number>;
+  #changes = 0;
 
-  get size(): number {
-    return this.#ids.length;
+  constructor(compare: (a: Key, b: Key) => number) {
+    this.tree = new BTree<Key, number>(undefined, compare);
   }
 
-  /** The shard with exactly this start key. */
-  get(start: Uint8Array): number | undefined {
-    const at = this.#upperBound(start) - 1;
-    const found = this.#starts[at];
-    return found !== undefined && Buffer.compare(found, start) === 0 ? this.#ids[at] : undefined;
+  get size(): number {
+    return this.tree.size;
+  }
+
+  /** The shard with exactly this key. */
+  get(key: Key): number | undefined {
+    return this.tree.get(key);
+  }
+
+  /** Adds a shard; its key must be free. */
+  insert(key: Key, shardId: number): void {
+    assert(this.tree.set(key, shardId, false), 'one shard per start key and per id');
+    this.#changes++;
+  }
+
+  remove(key: Key, shardId: number): void {
+    assert(this.tree.get(key) === shardId, () => `shard ${shardId} is in the index under its key`);
+    this.tree.delete(key);
+    this.#changes++;
+  }
+
+  /** The ids of the shards whose key is not below `first`, in order. */
+  *atOrAfter(first: Key): IterableIterator<number> {
+    let entries = this.tree.entries(first);
+    for (let next = entries.next(); next.done !== true; next = entries.next()) {
+      const [key, shardId] = next.value;
+      const changes = this.#changes;
+      yield shardId;
+      if (changes === this.#changes) continue;
+      // A change invalidates the iterators of the tree.
+      const following = this.tree.nextHigherKey(key);
+      if (following === undefined) return;
+      entries = this.tree.entries(following);
+    }
+  }
+}
+
+/** The shards of one keyspace by start key. */
+export class ShardRanges extends ShardIndex<Uint8Array> {
+  constructor() {
+    super(compareKeys);
   }
 
   /** The shard with the greatest start key that is not above `key`. */
   floor(key: Uint8Array): number | undefined {
-    return this.#ids[this.#upperBound(key) - 1];
+    return this.tree.getPairOrNextLower(key)?.[1];
   }
 
   /** The shard with the greatest start key below `key`. */
   before(key: Uint8Array): number | undefined {
-    const at = this.#upperBound(key) - 1;
-    const start = this.#starts[at];
-    return this.#ids[start !== undefined && Buffer.compare(start, key) === 0 ? at - 1 : at];
-  }
-
-  /** Adds a shard; its start key must be free. */
-  insert(start: Buffer, shardId: number): void {
-    const at = this.#upperBound(start);
-    const before = this.#starts[at - 1];
-    assert(before === undefined || Buffer.compare(before, start) !== 0, 'one shard per start key');
-    this.#starts.splice(at, 0, start);
-    this.#ids.splice(at, 0, shardId);
-  }
-
-  remove(start: Uint8Array, shardId: number): void {
-    const at = this.#upperBound(start) - 1;
-    assert(this.#ids[at] === shardId, () => `shard ${shardId} is in the index under its start key`);
-    this.#starts.splice(at, 1);
-    this.#ids.splice(at, 1);
+    return this.tree.nextLowerPair(key)?.[1];
   }
 
   /** Shard ids in order, beginning with the one that may hold `key`. */
-  *from(key: Uint8Array): IterableIterator<number> {
-    for (let at = Math.max(0, this.#upperBound(key) - 1); at < this.#ids.length; at++) {
-      const id = this.#ids[at];
-      if (id !== undefined) yield id;
-    }
+  from(key: Uint8Array): IterableIterator<number> {
+    return this.atOrAfter(this.tree.getPairOrNextLower(key)?.[0] ?? key);
   }
+}
 
-  /** Position of the first start key above `key`. */
-  #upperBound(key: Uint8Array): number {
-    return firstIndex(this.#starts.length, (at) => Buffer.compare(must(this.#starts[at], 'a start key'), key) > 0);
-  }
+function compareKeys(a: Uint8Array, b: Uint8Array): number {
+  return Buffer.compare(a, b);
 }

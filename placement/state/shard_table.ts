@@ -1,9 +1,10 @@
 import { must } from '../../src/base/assert.js';
+import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
 import { inRange } from '../../src/model/encoded_key.js';
 import { shardNotFound } from '../../src/model/wire_errors.js';
 import { TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
-import { ShardRanges } from './shard_ranges.js';
+import { ShardIndex, ShardRanges } from './shard_ranges.js';
 import type { ShardRecord } from './state_records.js';
 
 /**
@@ -14,6 +15,8 @@ export class ShardTable extends RecordTable<ShardRecord> {
   /** Maps a merged shard to the shard that absorbed it. A descriptor remembers a limited number of merges. */
   readonly #holders = new Map<number, number>();
   readonly #ranges = new Map<number, ShardRanges>();
+  readonly #sortedIds = new ShardIndex<number>((a, b) => a - b);
+  readonly #learnerCounts = new Map<number, number>();
   readonly #idsByStore = new Map<number, Set<number>>();
   /** The number of replicas, by keyspace and store. */
   readonly #replicaCounts = new Map<number, Map<number, number>>();
@@ -45,6 +48,15 @@ export class ShardTable extends RecordTable<ShardRecord> {
     return this.#replicaCounts.get(keyspaceId)?.get(storeId) ?? 0;
   }
 
+  countLearners(storeId: number): number {
+    return this.#learnerCounts.get(storeId) ?? 0;
+  }
+
+  /** The ids above this one, in ascending order. The iteration may be paused while the table changes. */
+  idsAfter(shardId: number): IterableIterator<number> {
+    return this.#sortedIds.atOrAfter(shardId + 1);
+  }
+
   /** Number of shards of the keyspace. */
   countShards(keyspaceId: number): number {
     return this.#ranges.get(keyspaceId)?.size ?? 0;
@@ -68,7 +80,10 @@ export class ShardTable extends RecordTable<ShardRecord> {
     return this.#found(this.#ranges.get(keyspaceId)?.before(startKey));
   }
 
-  /** The shards that overlap [start, end), in order. An empty or omitted bound is unbounded. */
+  /**
+   * The shards that overlap [start, end), in order. An empty or omitted bound is unbounded. The iteration may
+   * be paused while the table changes.
+   */
   *in(keyspaceId: number, start: Uint8Array = open, end: Uint8Array = open): IterableIterator<ShardRecord> {
     for (const id of this.#ranges.get(keyspaceId)?.from(start) ?? []) {
       const shard = must(this.byId.get(id), 'a shard of the range index');
@@ -87,12 +102,13 @@ export class ShardTable extends RecordTable<ShardRecord> {
       if (before !== undefined) index.remove(before.startKey, shard.shardId);
       index.insert(shard.startKey, shard.shardId);
     }
-    if (before !== undefined) this.#unlinkReplicas(before);
-    for (const { storeId } of shard.replicas) {
+    if (before === undefined) this.#sortedIds.insert(shard.shardId, shard.shardId);
+    else this.#unlinkReplicas(before);
+    for (const { storeId, role } of shard.replicas) {
       let on = this.#idsByStore.get(storeId);
       if (on === undefined) this.#idsByStore.set(storeId, (on = new Set()));
       on.add(shard.shardId);
-      this.#countReplica(shard.keyspaceId, storeId, 1);
+      this.#countReplica(shard.keyspaceId, storeId, role, 1);
     }
     this.byId.set(shard.shardId, shard);
     if (before !== undefined) this.#forgetMerged(before);
@@ -102,6 +118,7 @@ export class ShardTable extends RecordTable<ShardRecord> {
   drop(shard: ShardRecord): void {
     this.#ranges.get(shard.keyspaceId)?.remove(shard.startKey, shard.shardId);
     this.#unlinkReplicas(shard);
+    this.#sortedIds.remove(shard.shardId, shard.shardId);
     this.byId.delete(shard.shardId);
     this.#forgetMerged(shard);
   }
@@ -123,13 +140,14 @@ export class ShardTable extends RecordTable<ShardRecord> {
   }
 
   #unlinkReplicas({ shardId, keyspaceId, replicas }: ShardRecord): void {
-    for (const { storeId } of replicas) {
+    for (const { storeId, role } of replicas) {
       this.#idsByStore.get(storeId)?.delete(shardId);
-      this.#countReplica(keyspaceId, storeId, -1);
+      this.#countReplica(keyspaceId, storeId, role, -1);
     }
   }
 
-  #countReplica(keyspaceId: number, storeId: number, by: 1 | -1): void {
+  #countReplica(keyspaceId: number, storeId: number, role: ReplicaRole, by: 1 | -1): void {
+    if (role === ReplicaRole.LEARNER) this.#learnerCounts.set(storeId, this.countLearners(storeId) + by);
     let counts = this.#replicaCounts.get(keyspaceId);
     if (counts === undefined) this.#replicaCounts.set(keyspaceId, (counts = new Map<number, number>()));
     counts.set(storeId, (counts.get(storeId) ?? 0) + by);

@@ -35,3 +35,8 @@ export function blocked(kind: string, reason: string, blocker: BlockingReason): 
 export function repair(shard: ShardRecord, kind: string, reason: string, steps: OperatorPlan['steps']): CheckResult {
   return { kind: 'plan', plan: { shardId: shard.shardId, kind, source: 'checker', steps, reason } };
 }
+
+/** The cost of a check, relative to that of a healthy shard. A repair compares all stores. */
+export function checkWork({ kind }: CheckResult, stores: number): number {
+  return kind === 'plan' || kind === 'blocked' ? 1 + Math.floor(stores / 16) : 1;
+}

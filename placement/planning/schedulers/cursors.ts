@@ -1,4 +1,6 @@
 import { candidatesPerRoundMax } from '../../limits.js';
+import type { KeyspaceTable } from '../../state/keyspace_table.js';
+import type { KeyspaceRecord } from '../../state/state_records.js';
 
 /**
  * Remembers where scheduler rounds stopped in large sets of shards. A round examines a limited number of
@@ -8,6 +10,7 @@ import { candidatesPerRoundMax } from '../../limits.js';
 export class SchedulerCursors {
   readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
   #left = candidatesPerRoundMax;
+  #keyspaces: IterableIterator<KeyspaceRecord> | null = null;
 
   /** Begins a round with a new budget. */
   refill(): void {
@@ -17,6 +20,19 @@ export class SchedulerCursors {
   /** True if this round has used up its budget. */
   get isExhausted(): boolean {
     return this.#left <= 0;
+  }
+
+  /** Yields all keyspaces if there are at most `count`. Otherwise, each call yields the next `count`. */
+  *nextKeyspaces(table: KeyspaceTable, count: number): IterableIterator<KeyspaceRecord> {
+    if (table.size <= count || this.#keyspaces === null) this.#keyspaces = table.all();
+    for (let left = count; left > 0; left--) {
+      const next = this.#keyspaces.next();
+      if (next.done === true) {
+        this.#keyspaces = null;
+        return;
+      }
+      yield next.value;
+    }
   }
 
   /**

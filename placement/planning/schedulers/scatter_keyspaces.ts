@@ -2,7 +2,7 @@ import { replicaOn } from '../../../src/model/shard_rules.js';
 import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { scatterTolerance } from '../../limits.js';
+import { scatterPairsPerRoundMax, scatterTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
@@ -19,7 +19,8 @@ import { balanceTolerance, fairShare } from './scheduler.js';
  * move.
  */
 export function scatterKeyspaces(context: PlanningContext): OperatorPlan[] {
-  for (const keyspace of context.view.state.keyspaces.all()) {
+  const count = Math.ceil(scatterPairsPerRoundMax / Math.max(1, context.loads.size));
+  for (const keyspace of context.cursors.nextKeyspaces(context.view.state.keyspaces, count)) {
     if (keyspace.phase !== 'ready') continue;
     if (context.cursors.isExhausted) break;
     const plan = scatter(context, keyspace);
@@ -50,7 +51,7 @@ function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): Oper
   if (largest.share - smallest.share <= tolerance) return null;
   const targetScore = fairShare(stores, storeUsage);
   for (const target of shares.toReversed()) {
-    if (largest.share - target.share <= tolerance) break;
+    if (largest.share - target.share <= tolerance || context.cursors.isExhausted) break;
     const plan = findMove(context, keyspaceId, largest.load, target.load, targetScore);
     if (plan !== null) return plan;
   }

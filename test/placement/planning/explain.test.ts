@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { moveLimitsDefault } from '../../../placement/planning/planning_settings.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
+import { finish } from '../../../placement/paced_work.js';
 import { planPolicy } from '../../../placement/planning/rules/policy_plan.js';
 import type { ExplainContext } from '../../../placement/planning/explain.js';
 import { explainShard, explainStore } from '../../../placement/planning/explain.js';
@@ -77,7 +78,7 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
 
 t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {
   const { planning } = contextOf({ stores: [{}, {}, {}, {}, {}], shards: [{ replicas: three }, { replicas: three }] });
-  const changes = planPolicy(planning, 1, plainRules(5));
+  const changes = finish(planPolicy(planning, 1, plainRules(5)));
   t.strictSame(changes, ['2 shards: add-replica', 'store 4 gets 1 replica', 'store 5 gets 1 replica']);
   const shard = must(planning.view.state.shards.get(1), 'a shard');
   t.equal(planning.view.effectiveRules(shard).voters, 3, 'the rules are as before');
