@@ -41,6 +41,23 @@ export const workPerTurnMax: number = 4_096;
 /** The pairs of a keyspace and a store that one round of scattering examines. The next round continues. */
 export const scatterPairsPerRoundMax = 16_384;
 
+/** The interval at which the leader continues its monitoring, in milliseconds. */
+export const monitorTickMs = 250;
+/** How long a status request waits for a recount of the shards before health is reported as not known. */
+export const recountWaitMs = 1_000;
+/**
+ * A new leader has the first reports of the shards once none has arrived for the first of these times, in
+ * milliseconds, and at the latest after the second. A shard without a leader never reports.
+ */
+export const firstReportsPauseMs = 1_000;
+export const firstReportsWaitMs = 120_000;
+/** Maximum frames of one store that wait for the leader. Above this limit, it stops reading the stream. */
+export const waitingFramesMax = 32;
+/** Above this many changed allowances, a store is sent all of them. */
+export const changedAllowancesMax = 1_024;
+/** A scrape returns to the event loop after each such number of characters. */
+export const scrapeSliceLength: number = 256 * 1024;
+
 /** Maximum uncommitted proposals of a member. Above this limit, callers get ServerIsBusy. */
 export const proposalsInFlightMax = 4_096;
 /** The timeout of a request without a deadline, in milliseconds. */

@@ -2,19 +2,43 @@ import { Registry } from 'prom-client';
 import type { BackupReport } from '../src/model/backup_report.js';
 import type { RequestCounts } from '../src/net/gen/skerry/v1/activity.js';
 import type { KeyspaceLimitsStatus } from '../src/net/gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../src/net/gen/skerry/v1/meta.js';
 import { type AddMetric, type LabelledValues, type Meter, createMeter } from '../src/net/transport/port/metrics.js';
 import { MirrorRole } from '../src/net/gen/skerry/v1/mirror.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
-import { countUnhealthyShards } from './view/shard_health.js';
+import { scrapeSliceLength } from './limits.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
 import { isFrozen, listMirrors, type NamedMirror } from './view/mirror_reports.js';
 import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
+/** Formats the metrics one at a time, because each may have a series for every keyspace. */
+class PacedRegistry extends Registry {
+  readonly #member: PlacementMember;
+
+  constructor(member: PlacementMember) {
+    super();
+    this.#member = member;
+  }
+
+  override async metrics(): Promise<string> {
+    this.#member.leading?.monitor.refresh();
+    const parts: string[] = [];
+    let length = 0;
+    for (const { name } of this.getMetricsAsArray()) {
+      const text = await this.getSingleMetricAsString(name);
+      parts.push(text);
+      length += text.length;
+      if (length < scrapeSliceLength) continue;
+      length = 0;
+      await new Promise<void>((resolve) => this.#member.options.runtime.nextTurn(resolve));
+    }
+    return `${parts.join('\n\n')}\n`;
+  }
+}
+
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
-  const registry = new Registry();
+  const registry = new PacedRegistry(member);
   const { counter, gauge } = createMeter(registry, 'skerry_placement');
   gauge('is_leader', '1 while this member leads.', () => (member.leading === null ? 0 : 1));
   gauge('term', 'Raft term of the placement group.', () => member.term);
@@ -31,12 +55,15 @@ export function placementRegistry(member: PlacementMember): Registry {
   leaderGauge('store_sessions', 'Open store sessions', ({ sessions }) => sessions.size);
   leaderGauge('operators_running', 'Operators in flight', ({ planner }) => planner.table.size);
   leaderGauge('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
+  leaderGauge('health_known', '1 once the stores have reported and all shards are counted', ({ view }) =>
+    Number(view.isHealthKnown()),
+  );
   // A new leader has no store reports yet, so it cannot tell which shards are unhealthy.
   leaderGauge('shards_without_leader', 'Shards that have no reachable leader', (work) =>
-    work.view.isWarmedUp() ? countUnhealthyShards(work.view).withoutLeader : 0,
+    work.view.wasHealthKnown() ? work.view.census.unhealthy.withoutLeader : 0,
   );
   leaderGauge('shards_under_replicated', 'Shards with fewer healthy voters than required', (work) =>
-    work.view.isWarmedUp() ? countUnhealthyShards(work.view).underReplicated : 0,
+    work.view.wasHealthKnown() ? work.view.census.unhealthy.underReplicated : 0,
   );
   leaderGauge('quarantined_replicas', 'Corrupt or contradicted replicas that are waiting to be replaced', ({ view }) =>
     [...view.state.stores.all()].reduce((sum, { storeId }) => sum + (view.report(storeId)?.quarantinedCount ?? 0), 0),
@@ -146,7 +173,7 @@ function keyspaceMetrics({ counter, gauge }: Meter, member: PlacementMember): vo
   size('keys', 'Approximate number of keys in a keyspace.');
   size('shards', 'Shards of a keyspace.');
   const total = (name: string, field: keyof RequestCounts, help: string): void =>
-    add(counter, `${name}_total`, help, ({ activity }, id) => activity.keyspaceTotals.get(id)?.[field] ?? 0);
+    add(counter, `${name}_total`, help, ({ monitor }, id) => monitor.activity.keyspaceTotals.get(id)?.[field] ?? 0);
   total('reads', 'reads', 'Reads and scans of a keyspace.');
   total('writes', 'writes', 'Writes to a keyspace.');
   total('read_bytes', 'readBytes', 'Bytes read from a keyspace.');
@@ -174,14 +201,11 @@ function limitMetrics({ gauge }: Meter, member: PlacementMember): void {
 
 function replicasByStore({ state, leaders }: PlacementMember): LabelledValues {
   return [...state.stores.all()].flatMap(({ storeId }): LabelledValues => {
-    const shardIds = [...state.shards.idsOn(storeId)];
-    const isLearner = (shardId: number): boolean =>
-      state.shards.get(shardId)?.replicas.find((r) => r.storeId === storeId)?.role === ReplicaRole.LEARNER;
-    const learners = shardIds.filter(isLearner).length;
+    const learners = state.shards.countLearners(storeId);
     const store = String(storeId);
     return [
       [{ store, role: 'learner' }, learners],
-      [{ store, role: 'voter' }, shardIds.length - learners],
+      [{ store, role: 'voter' }, state.shards.idsOn(storeId).size - learners],
       [{ store, role: 'leader' }, leaders.countOn(storeId)],
     ];
   });

@@ -10,8 +10,9 @@ import { readDataPage } from './data.js';
 import { buildPage } from './pages.js';
 
 interface CachedResponse {
-  readonly json: string;
-  readonly untilMs: number;
+  readonly json: Promise<string>;
+  /** Infinite while the response is being built. */
+  untilMs: number;
   /** The permissions for which it was built. They decide which keys it reveals. */
   readonly permissions: Permissions | null;
 }
@@ -43,18 +44,22 @@ export function dashboardService(member: PlacementMember, dial: Dial, clusterNam
       const { permissions = null } = context.caller.admission;
       const name = JSON.stringify([page, about, permissions?.user]);
       const known = cache.get(name);
-      if (known?.permissions === permissions && beganMs < known.untilMs) return { json: known.json };
-      const json = toJson(buildPage(context, page, about));
+      if (known?.permissions === permissions && beganMs < known.untilMs) return { json: await known.json };
+      const json = member.paced.run(buildPage(context, page, about)).then(toJson);
+      const response: CachedResponse = { json, permissions, untilMs: Infinity };
       cache.delete(name);
-      const nowMs = runtime.nowMs();
-      cache.set(name, {
-        json,
-        permissions,
-        untilMs: nowMs + Math.max(responseCacheMs, (nowMs - beganMs) / responseTimeShare),
-      });
+      cache.set(name, response);
       const [oldest = ''] = cache.keys();
       if (cache.size > cachedResponsesMax) cache.delete(oldest);
-      return { json };
+      try {
+        await json;
+      } catch (error) {
+        if (cache.get(name) === response) cache.delete(name);
+        throw error;
+      }
+      const nowMs = runtime.nowMs();
+      response.untilMs = nowMs + Math.max(responseCacheMs, (nowMs - beganMs) / responseTimeShare);
+      return { json: await json };
     }),
   };
 }

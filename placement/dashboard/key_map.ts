@@ -2,32 +2,33 @@ import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/model/dashboard_responses.js';
 import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
 import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from '../limits.js';
-import type { LeaderWork } from '../leader/leader_work.js';
+import type { ClusterMonitor } from '../leader/cluster_monitor.js';
+import type { Steps } from '../paced_work.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { type FindLoad, type KeyMeasure, measures, project } from '../view/key_columns.js';
 
-type Observed = Pick<LeaderWork, 'view' | 'history' | 'activity'>;
+type Observed = Pick<ClusterMonitor, 'view' | 'history' | 'activity'>;
 
 /**
  * Builds the heat map of one keyspace by key and time. Rows are the ranges of the current shards, with
  * several shards per row if there are many. Columns recorded before a split or merge are projected onto these
  * rows.
  */
-export function buildKeyMap(
-  work: Observed,
+export function* buildKeyMap(
+  monitor: Observed,
   { keyspace: requested = '', by = 'writes' }: Readonly<Record<string, string>>,
-): KeyMap {
-  const { state } = work.view;
+): Steps<KeyMap> {
+  const { state } = monitor.view;
   const measure = measures.find((known) => known === by);
   if (measure === undefined) return rejectArgument('by', 'UNKNOWN', `unknown metric: ${by}`);
   const { shown, ...choice } = chooseKeyspace(state, requested);
   return {
     ...choice,
     measure,
-    ...(shown === undefined ? { columnsAtS: [], rows: [], hottest: [] } : buildHeatMap(work, shown, measure)),
+    ...(shown === undefined ? { columnsAtS: [], rows: [], hottest: [] } : yield* buildHeatMap(monitor, shown, measure)),
   };
 }
 
@@ -48,11 +49,11 @@ export function chooseKeyspace(state: ClusterState, requested: string): Keyspace
   };
 }
 
-function buildHeatMap(
+function* buildHeatMap(
   { view, history, activity }: Observed,
   { keyspaceId }: KeyspaceRecord,
   measure: KeyMeasure,
-): Pick<KeyMap, 'columnsAtS' | 'rows' | 'hottest'> {
+): Steps<Pick<KeyMap, 'columnsAtS' | 'rows' | 'hottest'>> {
   const { state } = view;
   const findLoad = activity.measureShards();
   const shardsPerRow = Math.ceil(state.shards.countShards(keyspaceId) / keyRowsShownMax);
@@ -62,7 +63,8 @@ function buildHeatMap(
   let row = { shards: 0, hottestShardId: 0 };
   let most = -1;
   for (const shard of state.shards.in(keyspaceId)) {
-    if (row.shards % shardsPerRow === 0) {
+    // The last row also takes the shards that were split off in the meantime.
+    if (row.shards % shardsPerRow === 0 && rows.length < keyRowsShownMax) {
       row = { shards: 0, hottestShardId: 0 };
       most = -1;
       rows.push(row);
@@ -76,11 +78,15 @@ function buildHeatMap(
       row.hottestShardId = shard.shardId;
     }
     keepLargest(hottest, { shard, value });
+    yield 1;
   }
-  const columns = history.keys.all.flatMap(({ atWallMs, keyspaces }) => {
+  const columns: { readonly atWallMs: number; readonly values: number[] }[] = [];
+  for (const { atWallMs, keyspaces } of [...history.keys.all]) {
     const bands = keyspaces.get(keyspaceId);
-    return bands === undefined ? [] : [{ atWallMs, values: project(bands, measure, starts) }];
-  });
+    if (bands === undefined) continue;
+    columns.push({ atWallMs, values: project(bands, measure, starts) });
+    yield Math.ceil(bands.starts.length / 4);
+  }
   return {
     columnsAtS: columns.map(({ atWallMs }) => Math.round(atWallMs / 1_000)),
     rows: rows.map((known, at) => ({

@@ -24,7 +24,7 @@ export function buildKeyspaceDetail(context: PageContext, { keyspace = '' }: Pag
   const sum = (values: Float32Array): number => Math.round(values.reduce((a, b) => a + b, 0));
   return {
     keyspace: summarizer(context)(record),
-    samples: context.work.history.keys.all.flatMap(({ atWallMs, keyspaces }) => {
+    samples: context.work.monitor.history.keys.all.flatMap(({ atWallMs, keyspaces }) => {
       const bands = keyspaces.get(record.keyspaceId);
       if (bands === undefined) return [];
       const atS = Math.round(atWallMs / 1_000);
@@ -34,7 +34,13 @@ export function buildKeyspaceDetail(context: PageContext, { keyspace = '' }: Pag
 }
 
 /** Returns a function that describes a keyspace. The reports of the stores are combined only once. */
-function summarizer({ member, work: { view, activity } }: PageContext): (keyspace: KeyspaceRecord) => KeyspaceSummary {
+function summarizer({
+  member,
+  work: {
+    view,
+    monitor: { activity },
+  },
+}: PageContext): (keyspace: KeyspaceRecord) => KeyspaceSummary {
   const loads = new Map(activity.combine('keyspaces').map(({ keyspaceId, perSecond }) => [keyspaceId, perSecond]));
   const retentions = new Map<number, number>();
   for (const { storeId } of view.state.stores.all()) {

@@ -17,12 +17,13 @@ import { Partitioning, ReplicaRole, StoreState } from '../../src/net/gen/skerry/
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
 import { findEndpoints, isFinished, lockedShards, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
+import type { Steps } from '../paced_work.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { findSlowCauses } from '../services/activity_findings.js';
-import { examineCluster, findWarnings } from '../services/cluster_status.js';
+import { examineCluster } from '../services/cluster_status.js';
 import type { SlowCause } from '../state/slow_marks.js';
-import type { StoreRecord } from '../state/state_records.js';
+import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 import { buildHotKeys, buildSlowList } from './activity_pages.js';
 import { buildBackupList } from './backup_page.js';
@@ -34,14 +35,17 @@ import { type PageContext, type PageQuery, parseIdParameter, selectSamples } fro
 /** The pages that placement builds without asking a store. */
 type ViewPage = Exclude<Page, 'data'>;
 
-/** The handlers of the pages. They only read the leader's state and view. */
-const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery) => PageResponses[P] } = {
+/** The pages that visit many shards, and are therefore built in steps. */
+type SteppedPage = 'store' | 'keys';
+
+/** The handlers of the other pages. They only read the leader's state and view. */
+const pages: {
+  readonly [P in Exclude<ViewPage, SteppedPage>]: (context: PageContext, query: PageQuery) => PageResponses[P];
+} = {
   overview: buildOverview,
   stores: buildStoreList,
-  store: buildStoreDetail,
   keyspaces: buildKeyspaceList,
   keyspace: buildKeyspaceDetail,
-  keys: ({ work }, query) => buildKeyMap(work, query),
   hot: buildHotKeys,
   slow: buildSlowList,
   shard: buildShardDetail,
@@ -52,25 +56,26 @@ const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery
 };
 
 /** @throws TypedFailure */
-export function buildPage(context: PageContext, page: string, query: PageQuery): PageResponses[ViewPage] {
+export function* buildPage(context: PageContext, page: string, query: PageQuery): Steps<PageResponses[ViewPage]> {
+  if (page === 'store') return yield* buildStoreDetail(context, query);
+  if (page === 'keys') return yield* buildKeyMap(context.work.monitor, query);
   if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
-  return pages[page as ViewPage](context, query);
+  return pages[page as keyof typeof pages](context, query);
 }
 
 function buildOverview(context: PageContext, query: PageQuery): Overview {
   const { member, work } = context;
-  const { view, history, planner } = work;
-  const { issues } = examineCluster(member, work);
+  const { view, planner } = work;
+  const { history, activity } = work.monitor;
+  const { issues, warnings, isKnown } = examineCluster(member, work);
   const stores = member.state.stores.withoutTombstones();
   const reports = stores.map(({ storeId }) => view.report(storeId));
   return {
     clusterId: member.state.clusterId,
-    health: !view.isWarmedUp() ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
+    health: !isKnown ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
     problems: issues.slice(0, problemsShownMax).map(({ text, command }) => ({ text, cure: command })),
     problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
-    warnings: findWarnings(member, work)
-      .slice(0, problemsShownMax)
-      .map(({ problem, command }) => ({ text: problem, cure: command })),
+    warnings: warnings.slice(0, problemsShownMax).map(({ problem, command }) => ({ text: problem, cure: command })),
     findings: findSlowCauses(context).slice(0, problemsShownMax),
     drains: listDrains(context).slice(0, drainsShownMax),
     insecure: member.options.insecure ?? false,
@@ -80,7 +85,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     operatorsRunning: planner.table.size,
     usedBytes: reports.reduce((sum, report) => sum + (report?.usedBytes ?? 0), 0),
     capacityBytes: reports.reduce((sum, report) => sum + (report?.capacityBytes ?? 0), 0),
-    errors: [...work.activity.errorTotals]
+    errors: [...activity.errorTotals]
       .map(([kind, { count, lastAtMs }]) => ({ kind, count, ageMs: Math.round(view.nowMs - lastAtMs) }))
       .sort((a, b) => a.ageMs - b.ageMs || b.count - a.count),
     now: selectSamples(history.cluster, {}).at(-1) ?? null,
@@ -108,7 +113,7 @@ const slowRemarks: Readonly<Record<SlowCause, string>> = {
   network: 'its network loses packets',
 };
 
-function buildStoreRow({ view, activity }: PageContext['work'], store: StoreRecord): StoreRow {
+function buildStoreRow({ view, monitor: { activity } }: PageContext['work'], store: StoreRecord): StoreRow {
   const { storeId, address, labels } = store;
   const report = view.report(storeId);
   const isConnected = view.isReachable(storeId);
@@ -151,42 +156,51 @@ function describeSilence(heartbeatAgeMs: number): string {
   return `no heartbeat for ${Math.round(heartbeatAgeMs / 1_000)} s`;
 }
 
-function buildStoreDetail({ member, work }: PageContext, query: PageQuery): StoreDetail {
+function* buildStoreDetail({ member, work }: PageContext, query: PageQuery): Steps<StoreDetail> {
   const store = member.state.stores.find(parseIdParameter(query, 'store'));
   const { storeId, version, engine } = store;
-  const activity = work.activity.latest(storeId);
+  const activity = work.monitor.activity.latest(storeId);
   return {
     store: buildStoreRow(work, store),
     version,
     engine: work.view.report(storeId)?.accelerated === true ? `accelerated ${engine}` : engine,
     uptimeMs: activity?.uptimeMs ?? null,
     residentBytes: activity?.residentBytes ?? null,
-    samples: selectSamples(work.history.stores.get(storeId), query),
+    samples: selectSamples(work.monitor.history.stores.get(storeId), query),
     roundTrips: work.view.slowStores.delays.listLinks(storeId, work.view.nowMs),
-    shards: listHostedShards(work, storeId),
+    shards: yield* listHostedShards(work, storeId),
     wishes: listPendingChanges(work, explainStore(work.planner.explainContext(), store)),
   };
 }
 
 /** Lists the busiest shards of a store. Among equally busy ones, the largest come first. */
-function listHostedShards({ view, activity }: PageContext['work'], storeId: number): HostedShard[] {
+function* listHostedShards({ view, monitor }: PageContext['work'], storeId: number): Steps<HostedShard[]> {
   const { shards, keyspaces } = view.state;
-  const findLoad = activity.measureShards();
-  const busy = (shardId: number): number => findLoad(shardId).reads + findLoad(shardId).writes;
-  const size = (shardId: number): number => view.status(shardId)?.approximateBytes ?? 0;
-  return [...shards.idsOn(storeId)]
-    .sort((a, b) => busy(b) - busy(a) || size(b) - size(a) || a - b)
-    .slice(0, rowsShownMax)
-    .map((shardId) => {
-      const shard = shards.find(shardId);
-      const role = shard.replicas.find((replica) => replica.storeId === storeId)?.role ?? ReplicaRole.UNSPECIFIED;
-      return {
-        ...buildShardRow(view, findLoad, shard),
-        keyspace: keyspaces.get(shard.keyspaceId)?.name ?? '',
-        isHash: shard.partitioning === Partitioning.HASH,
-        role: view.findLiveLeader(shardId)?.leaderStoreId === storeId ? 'leader' : enumName(ReplicaRole, role),
-      };
-    });
+  const findLoad = monitor.activity.measureShards();
+  const ranked: { readonly shard: ShardRecord; readonly busy: number; readonly size: number }[] = [];
+  const keepFirst = (): void =>
+    void ranked
+      .sort((a, b) => b.busy - a.busy || b.size - a.size || a.shard.shardId - b.shard.shardId)
+      .splice(rowsShownMax);
+  for (const shardId of [...shards.idsOn(storeId)]) {
+    const shard = shards.get(shardId);
+    if (shard === undefined) continue;
+    const { reads, writes } = findLoad(shardId);
+    const size = view.status(shardId)?.approximateBytes ?? 0;
+    if (ranked.push({ shard, busy: reads + writes, size }) === 2 * rowsShownMax) keepFirst();
+    yield 1;
+  }
+  keepFirst();
+  return ranked.map(({ shard }) => {
+    const { shardId } = shard;
+    const role = shard.replicas.find((replica) => replica.storeId === storeId)?.role ?? ReplicaRole.UNSPECIFIED;
+    return {
+      ...buildShardRow(view, findLoad, shard),
+      keyspace: keyspaces.get(shard.keyspaceId)?.name ?? '',
+      isHash: shard.partitioning === Partitioning.HASH,
+      role: view.findLiveLeader(shardId)?.leaderStoreId === storeId ? 'leader' : enumName(ReplicaRole, role),
+    };
+  });
 }
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
@@ -207,7 +221,7 @@ function buildShardDetail({ member, work }: PageContext, query: PageQuery): Shar
   const { table } = planner;
   const history = [...table.history(), ...table.running()].filter(({ plan }) => lockedShards(plan).includes(shardId));
   return {
-    shard: buildShardRow(view, work.activity.measureShards(), shard),
+    shard: buildShardRow(view, work.monitor.activity.measureShards(), shard),
     keyspace: member.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     isHash: shard.partitioning === Partitioning.HASH,
     replicas: shard.replicas.map(({ replicaId, storeId, role }) => ({
@@ -243,7 +257,12 @@ function buildOperatorRow(operator: Operator, nowMs: number): OperatorRow {
   };
 }
 
-function listDrains({ member, work: { drains } }: PageContext): Drain[] {
+function listDrains({
+  member,
+  work: {
+    monitor: { drains },
+  },
+}: PageContext): Drain[] {
   return member.state.stores.withoutTombstones().flatMap((store): Drain[] => {
     const progress = drains.progress(store.storeId);
     if (progress === null) return [];

@@ -494,8 +494,6 @@ export class PlacementMember {
   #lead(): void {
     if (this.#isSuperseded) return;
     this.options.logger.info({ term: this.#group.term() }, 'leading the placement group');
-    // The mirror of the previous leader reported new shard leaders, but not deleted shards.
-    this.leaders.keepOnly((shardId) => this.state.shards.get(shardId) !== undefined);
     this.#work = new LeaderWork({
       ...this.options,
       state: () => this.state,

@@ -7,22 +7,18 @@ import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/ne
 import type { Audit } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
-import { LoadHistory } from '../view/load_history.js';
 import { OrphanedReplicas } from '../view/orphaned_replicas.js';
-import { RecentActivity } from '../view/recent_activity.js';
-import { SlowRequests } from '../view/slow_requests.js';
 import {
   allowanceIntervalMs,
   descriptorBacklogMax,
   scrubResultsPerCommandMax,
-  loadSampleMs,
   inconsistenciesMax,
   shardsPerCommandMax,
   slowCheckMs,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
+import { ClusterMonitor } from './cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
-import { DrainWatch } from './drain_watch.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
@@ -37,6 +33,7 @@ import type { Operator } from '../operators/operator.js';
 import { type Clocks, fromRecord } from '../operators/operator_record.js';
 import { OperatorJournal } from '../operators/operator_journal.js';
 import { highestId } from '../operators/step.js';
+import { PacedWork, type Steps } from '../paced_work.js';
 import type { PlanningSettings } from '../planning/planning_settings.js';
 import { Planner } from '../planning/planner.js';
 import type { Proposer } from '../group/proposer.js';
@@ -91,7 +88,7 @@ export interface LeaderWorkOptions {
 /**
  * The tasks of the placement leader: it receives store reports, plans changes, drives operators, and writes
  * reported descriptors to the log. A new instance is created for each leadership term, and nothing in it
- * outlives the term.
+ * outlives the term. What it only observes is in `monitor`.
  */
 export class LeaderWork {
   readonly view: ClusterView;
@@ -102,10 +99,7 @@ export class LeaderWork {
   readonly sessions: StoreSessions;
   readonly allowances: KeyspaceAllowances;
   readonly scrubber: Scrubber;
-  readonly drains: DrainWatch;
-  readonly activity: RecentActivity;
-  readonly slowRequests: SlowRequests;
-  readonly history: LoadHistory;
+  readonly monitor: ClusterMonitor;
   readonly surveys: ReplicaSurveys;
   readonly recovery: RecoveryDriver;
   readonly removals: MemberRemovals;
@@ -131,10 +125,8 @@ export class LeaderWork {
     this.view = new ClusterView({ state, leaders, times: settings.times, sinceMs: runtime.nowMs() });
     const wallMs = (): number => runtime.wallMs();
     this.settings = new ClusterSettings(state, wallMs, settings);
-    this.drains = new DrainWatch(this.view);
-    this.activity = new RecentActivity(this.view);
-    this.slowRequests = new SlowRequests(this.view, this.activity);
-    this.history = new LoadHistory(this.view, this.activity);
+    const save = (command: PlacementCommand): void => this.#background(command);
+    this.monitor = new ClusterMonitor({ runtime, view: this.view, save, counted: options.notifyWaiters });
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
@@ -142,7 +134,7 @@ export class LeaderWork {
     const onSessionClosed = (storeId: number): void => {
       this.view.setTime(runtime.nowMs());
       this.view.sessionEnded(storeId);
-      this.activity.forgetStore(storeId);
+      this.monitor.sessionEnded(storeId);
     };
     this.sessions = new StoreSessions(runtime, state, options.memberList, onSessionClosed, feeds);
     this.#ids = new IdPool((count) => this.#refillIds(count));
@@ -206,8 +198,20 @@ export class LeaderWork {
       runtime.every(slowCheckMs, () => this.#checkSlowStores()),
       runtime.every(settings.scheduleIntervalMs, () => this.#schedule()),
       runtime.every(allowanceIntervalMs, () => this.#updateAllowances()),
-      runtime.every(loadSampleMs, () => this.#sampleLoad()),
     );
+    new PacedWork(runtime).start(this.#forgetDeletedLeaders());
+  }
+
+  /** The mirror of the previous leader reported new shard leaders, but not deleted shards. */
+  *#forgetDeletedLeaders(): Steps {
+    const { view } = this;
+    for (const shardId of view.leaders.shardIds()) {
+      if (this.#closed) return;
+      // A shard that has reported since may be on its way into the state.
+      if (view.state.shards.get(shardId) === undefined && view.status(shardId) === undefined)
+        view.leaders.forget(shardId);
+      yield 1;
+    }
   }
 
   /** Whether enough ids for an operator on the shard are available. If not, requests more. */
@@ -226,6 +230,12 @@ export class LeaderWork {
     return this.sessions.open(storeId, sink);
   }
 
+  /** Called when a frame of a store has arrived, but has to wait. */
+  frameQueued({ storeId }: StoreSession): void {
+    this.view.setTime(this.#options.runtime.nowMs());
+    this.view.heardFrom(storeId);
+  }
+
   /** Handles one frame from a store. */
   frame(session: StoreSession, frame: StoreSessionRequest): void {
     if (this.#closed) return;
@@ -236,11 +246,9 @@ export class LeaderWork {
       // A request may be waiting for stores to connect.
       this.#options.notifyWaiters();
     }
-    if (frame.activity !== undefined) {
-      this.activity.record(storeId, frame.activity, frame.store?.load);
+    this.monitor.frame(storeId, frame);
+    if (frame.activity !== undefined)
       this.view.slowStores.delays.record(storeId, frame.activity, frame.store?.load, this.view.nowMs);
-      this.slowRequests.record(storeId, frame.store?.incarnation ?? 0, frame.activity.slowRequests);
-    }
     if (frame.rangeDeletes !== undefined)
       this.sessions.acknowledgeAudit(storeId, this.#storeAudit.write(storeId, frame.rangeDeletes, this.view.state));
     const dropped = new Set<number>();
@@ -291,7 +299,6 @@ export class LeaderWork {
     this.view.setTime(this.#options.runtime.nowMs());
     for (const storeId of changes.stores) {
       this.view.trackStore(storeId);
-      if (state.wasRemoved(storeId)) this.#forgetActivity(storeId);
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
@@ -307,6 +314,7 @@ export class LeaderWork {
       }
     }
     if (changes.metadata.has(settingsKey)) this.#applySettings();
+    this.monitor.stateChanged(changes);
     this.eventWatch.stateChanged(changes);
     if (changes.access) this.sessions.accessChanged();
     if (changes.clusterVersion) this.sessions.versionChanged();
@@ -320,7 +328,6 @@ export class LeaderWork {
         continue;
       }
       this.#keyspaces.keyspaceRemoved(keyspaceId);
-      this.activity.keyspaceTotals.delete(keyspaceId);
       const removed = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
       for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, removed);
     }
@@ -339,17 +346,10 @@ export class LeaderWork {
     if (this.settings.isPaused('balancing')) return { kind: 'paused' };
     const blocker = this.#options.settings.balanceBlocker();
     if (blocker !== null) return blocker;
+    // Stores whose shards have not reported would look empty.
+    if (!this.view.hasShardReports()) return { kind: 'unsettled' };
     if (this.#keyspaces.isMoving) return { kind: 'creating' };
     return this.#failoverPause.isActive(this.view.nowMs) ? { kind: 'failover' } : null;
-  }
-
-  #sampleLoad(): void {
-    for (const command of this.history.sample(this.#options.runtime.wallMs())) this.#background(command);
-  }
-
-  #forgetActivity(storeId: number): void {
-    this.slowRequests.forgetStore(storeId);
-    this.history.stores.delete(storeId);
   }
 
   /**
@@ -371,6 +371,7 @@ export class LeaderWork {
     for (const timer of this.#timers) timer.cancel();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.close();
     this.#slowStoreWatch.close();
+    this.monitor.close();
     this.sessions.endAll(leaderAddress);
   }
 
@@ -381,7 +382,6 @@ export class LeaderWork {
     this.#keyspaces.tick();
     if (this.#options.settings.scrub.isDue()) this.scrubber.startRound();
     this.scrubber.tick();
-    this.drains.tick();
     this.recovery.tick();
     this.eventWatch.checkStores();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.flush();

@@ -18,7 +18,7 @@ type FindingContext = Pick<LeaderContext, 'work' | 'caller'>;
 
 /** Finds the likely causes of slow requests in the recent activity. */
 export function findSlowCauses(context: FindingContext): Finding[] {
-  const { view, activity } = context.work;
+  const { view, activity } = context.work.monitor;
   const found: Finding[] = [];
   let requestsPerS = 0;
   for (const { storeId } of view.state.stores.all()) {

@@ -55,7 +55,7 @@ export function listHottest(
   request: Filter & { readonly limit: number },
   ranking: Ranking,
 ): Pick<GetActivityResponse, 'shards' | 'keys'> {
-  const { view, activity } = work;
+  const { view, activity } = work.monitor;
   const matches = compileFilter(work, request);
   const limit = request.limit === 0 ? hottestListedDefault : Math.min(request.limit, hottestListedMax);
   const rank = (scope: 'shards' | 'keys'): ScopedLoad[] => {
@@ -82,13 +82,13 @@ export function listSlowRequests(
   const limit = request.limit === 0 ? slowRequestsListedDefault : Math.min(request.limit, slowRequestsListedMax);
   const score = ({ phases = noPhases, timeMs }: SlowRequest): number =>
     request.slowestFirst ? sumPhasesUs(phases) : timeMs;
-  const requests = work.slowRequests
+  const requests = work.monitor.slowRequests
     .all()
     .filter((one) => matches(one) && (request.storeId === 0 || one.storeId === request.storeId))
     .sort((a, b) => score(b) - score(a))
     .slice(0, limit);
   const thresholds = [...work.view.state.stores.all()]
-    .map(({ storeId }) => work.activity.latest(storeId)?.slowThresholdMs ?? 0)
+    .map(({ storeId }) => work.monitor.activity.latest(storeId)?.slowThresholdMs ?? 0)
     .filter((thresholdMs) => thresholdMs > 0);
   return {
     requests: requests.map((one) => ({ ...one, ...revealKey(caller, one) })),
@@ -106,7 +106,10 @@ function compileFilter(
   return (item) => (keyspaceId === 0 || item.keyspaceId === keyspaceId) && (shardId === 0 || item.shardId === shardId);
 }
 
-function describeStore({ view, activity }: ActivityContext['work'], { storeId, address }: StoreRecord): StoreRates {
+function describeStore(
+  { view, monitor: { activity } }: ActivityContext['work'],
+  { storeId, address }: StoreRecord,
+): StoreRates {
   const summary = activity.summarize(storeId);
   return {
     storeId,

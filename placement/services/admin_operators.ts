@@ -22,7 +22,8 @@ import { labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
-import { dependsOnOneZone, findSpreadLabel, voterStores } from './zone_warnings.js';
+import { dependsOnOneZone, findSpreadLabel } from '../view/failure_domains.js';
+import { voterStores } from './zone_warnings.js';
 
 /**
  * Operators that administrators request.
@@ -116,7 +117,7 @@ export async function planReplicaChange(
     ...before.filter(({ storeId }) => !remove.includes(storeId)),
     ...promote.map((id) => view.state.stores.find(id)),
   ];
-  const label = findSpreadLabel(view, view.effectiveRules(shard));
+  const label = findSpreadLabel(view.state, view.effectiveRules(shard));
   const warnings: string[] = [];
   if (label !== null && dependsOnOneZone(after, label))
     warnings.push(`the shard would lose its quorum with one ${label}`);

@@ -43,7 +43,7 @@ function pollIntervalMs({ member, work }: LeaderContext, by: string, blocker: Bl
 /** Returns the progress of a store's drain or transition into maintenance. */
 export function drainStatus({ member, work }: LeaderContext, storeId: number): Omit<GetDrainResponse, 'error'> {
   const store = member.state.stores.find(storeId);
-  const progress = work.drains.progress(storeId);
+  const progress = work.monitor.drains.progress(storeId);
   if (progress === null) {
     const message = `store ${storeId} is ${store.state}: it is neither being drained nor in maintenance`;
     rejectPrecondition('NOT_DRAINING', message);

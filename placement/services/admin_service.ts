@@ -10,7 +10,8 @@ import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
 import type { Keyspace } from '../../src/net/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
-import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';
+import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, workPerTurnMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
 import { findQuorumLoss } from '../operators/quorum_check.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -31,7 +32,7 @@ import {
   waitForHeartbeat,
 } from './admin_operators.js';
 import { getActivity, listSlowRequests } from './activity_service.js';
-import { clusterStatus } from './cluster_status.js';
+import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
 import { getLimits, setLimits } from './limits_service.js';
@@ -59,7 +60,7 @@ export function adminService(member: PlacementMember): AdminServer {
     listKeyspaces: local(member, methods.listKeyspaces, () => ({
       keyspaces: [...member.state.keyspaces.all()].filter((k) => k.phase !== 'planning').map(keyspaceToWire),
     })),
-    listShards: atLeader(member, methods.listShards, (request, ctx) => listShards(request, ctx)),
+    listShards: atLeader(member, methods.listShards, (request, ctx) => member.paced.run(listShards(request, ctx))),
     getShard: atLeader(member, methods.getShard, ({ shardId }, ctx) => ({
       shard: shardStatusToWire(
         member.state.shards.find(shardId),
@@ -172,8 +173,14 @@ function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall>
 /** This call works even without a leader, by falling back to this member's state. */
 function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatus'] {
   const method = AdminService.getClusterStatus;
-  const fromLeader = atLeader(member, method, (_request, { work }) => clusterStatus(member, work));
-  const fromState = local(member, method, () => clusterStatus(member, null));
+  const fromLeader = atLeader(member, method, async (_request, { work, until }) => {
+    work.monitor.refresh();
+    await until(() => work.view.census.isComplete || !work.view.hasShardReports(), recountWaitMs);
+    return clusterStatus(member, work, examineCluster(member, work));
+  });
+  const fromState = local(member, method, async () =>
+    clusterStatus(member, null, await member.paced.run(examineWithoutLeader(member))),
+  );
   return (call, callback) => {
     fromLeader(call, (error, response, ...rest) => {
       const leaderless = response?.error?.detail?.$case === 'placementUnavailable';
@@ -200,27 +207,35 @@ async function makeKeyspace(
   return { keyspace: keyspaceToWire(keyspace), changes: [] };
 }
 
-function listShards(
+/** Describing a shard costs about as much as this many visits to one. */
+const workPerStatus = 2;
+
+function* listShards(
   request: ListShardsRequest,
   { member, work }: LeaderContext,
-): { shards: ShardStatus[]; more: boolean } {
+): Steps<{ shards: ShardStatus[]; more: boolean }> {
   const { state } = member;
   const keyspace = request.keyspace === '' ? undefined : member.state.keyspaces.findNamed(request.keyspace);
   if (request.storeId !== 0) member.state.stores.find(request.storeId);
   const limit = request.limit === 0 ? shardsPerPageDefault : Math.min(request.limit, shardsPerPageMax);
-  const ids: number[] = [];
   const onStore = request.storeId === 0 ? null : state.shards.idsOn(request.storeId);
-  for (const { shardId, keyspaceId } of state.shards.all()) {
-    if (shardId <= request.afterShardId) continue;
-    if (keyspace !== undefined && keyspaceId !== keyspace.keyspaceId) continue;
-    if (onStore === null || onStore.has(shardId)) ids.push(shardId);
+  const isSmall = keyspace !== undefined && state.shards.countShards(keyspace.keyspaceId) <= workPerTurnMax;
+  // Sorting a small keyspace is cheaper than searching all shards for it.
+  const ids = isSmall
+    ? Array.from(state.shards.in(keyspace.keyspaceId), ({ shardId }) => shardId)
+        .filter((shardId) => shardId > request.afterShardId)
+        .sort((a, b) => a - b)
+    : state.shards.idsAfter(request.afterShardId);
+  const shards: ShardStatus[] = [];
+  for (const shardId of ids) {
+    yield 1;
+    const shard = onStore?.has(shardId) === false ? undefined : state.shards.get(shardId);
+    if (shard === undefined || (keyspace !== undefined && shard.keyspaceId !== keyspace.keyspaceId)) continue;
+    if (shards.length === limit) return { shards, more: true };
+    shards.push(shardStatusToWire(shard, work.view, work.planner.table.onShard(shardId)));
+    yield workPerStatus;
   }
-  ids.sort((a, b) => a - b);
-  const shards = ids.slice(0, limit).flatMap((id) => {
-    const shard = state.shards.get(id);
-    return shard === undefined ? [] : [shardStatusToWire(shard, work.view, work.planner.table.onShard(id))];
-  });
-  return { shards, more: ids.length > limit };
+  return { shards, more: false };
 }
 
 /** Rejects a drain that could never finish. */

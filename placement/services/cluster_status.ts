@@ -1,14 +1,17 @@
+import { must } from '../../src/base/assert.js';
 import { plural } from '../../src/base/plural.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { listedIssuesMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark } from '../state/slow_marks.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
-import { findFrozenIssues, findMirrorWarnings, listMirrors } from '../view/mirror_reports.js';
-import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health.js';
+import { findDependentMachines, findSharedMachine } from '../view/failure_domains.js';
+import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
+import type { UnhealthyShards } from '../view/shard_census.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findLinkIssues } from './link_issues.js';
@@ -24,14 +27,29 @@ export interface HealthIssue {
   readonly command: string;
 }
 
+/** The sums over all shards that the status needs. */
+interface ShardCounts {
+  readonly unhealthy: Readonly<UnhealthyShards>;
+  readonly dependents: ReadonlyMap<string, number>;
+}
+
+/** The health of the cluster. `isKnown` is false while the leader lacks reports, or is still counting. */
+export interface Health extends UnhealthyShards {
+  readonly isKnown: boolean;
+  readonly issues: readonly HealthIssue[];
+  /** The risks that do not make the cluster unhealthy. */
+  readonly warnings: HealthWarning[];
+  readonly mirrors: NamedMirror[];
+}
+
 /** Builds the cluster's status summary. Without `work`, it uses only the replicated state. */
 export function clusterStatus(
   member: PlacementMember,
   work: LeaderWork | null,
+  { issues, warnings, mirrors, isKnown, withoutLeader, underReplicated }: Health,
 ): Omit<GetClusterStatusResponse, 'error'> {
   const { state } = member;
   const view = work?.view ?? null;
-  const { issues, withoutLeader, underReplicated } = examineCluster(member, work);
   return {
     clusterId: state.clusterId,
     members: [...member.members()],
@@ -45,20 +63,42 @@ export function clusterStatus(
     findings: issues.map(({ text }) => text),
     cures: issues.map(({ command }) => command),
     insecure: member.options.insecure ?? false,
-    storesUnheard: work !== null && !work.view.isWarmedUp(),
+    storesUnheard: !isKnown,
     clusterVersion: state.clusterVersion,
     versionHeld: state.isVersionHeld,
     versionBlockers: [...member.versionBlockers],
-    warnings: findWarnings(member, work),
-    mirrors: listMirrors(state, view, member.options.runtime.wallMs()),
+    warnings,
+    mirrors,
   };
 }
 
-/** Finds the risks that do not make the cluster unhealthy. */
-export function findWarnings({ state, options }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
-  return [
-    ...findMachineWarnings(state),
-    ...findMirrorWarnings(listMirrors(state, work?.view ?? null, options.runtime.wallMs())),
+/** Examines the cluster with the leader's running totals. */
+export function examineCluster(member: PlacementMember, work: LeaderWork): Health {
+  work.monitor.refresh();
+  return judgeHealth(member, work, work.view.census);
+}
+
+/** A member that does not lead has no totals. It can only count the shards for which it knows no leader. */
+export function* examineWithoutLeader(member: PlacementMember): Steps<Health> {
+  const { state, leaders } = member;
+  const machines = new Map([...state.stores.all()].map((store) => [store.storeId, findSharedMachine(store)]));
+  const unhealthy = { withoutLeader: 0, underReplicated: 0 };
+  const dependents = new Map<string, number>();
+  for (const shard of state.shards.all()) {
+    if ((leaders.get(shard.shardId)?.leaderReplicaId ?? 0) === 0) unhealthy.withoutLeader++;
+    for (const name of findDependentMachines(shard, (storeId) => machines.get(storeId) ?? null))
+      dependents.set(name, (dependents.get(name) ?? 0) + 1);
+    yield 1;
+  }
+  return judgeHealth(member, null, { unhealthy, dependents });
+}
+
+function judgeHealth(member: PlacementMember, work: LeaderWork | null, { unhealthy, dependents }: ShardCounts): Health {
+  const { state, options } = member;
+  const mirrors = listMirrors(state, work?.view ?? null, options.runtime.wallMs());
+  const warnings = [
+    ...findMachineWarnings(state, dependents),
+    ...findMirrorWarnings(mirrors),
     ...(work === null
       ? []
       : [
@@ -69,6 +109,8 @@ export function findWarnings({ state, options }: PlacementMember, work: LeaderWo
           ...findOrphanWarnings(work),
         ]),
   ];
+  const issues = findHealthIssues(member, work, unhealthy, mirrors);
+  return { ...unhealthy, isKnown: work?.view.isHealthKnown() ?? true, issues, warnings, mirrors };
 }
 
 function findProbationWarnings({ view: { slowStores } }: LeaderWork): HealthWarning[] {
@@ -92,37 +134,11 @@ function findOrphanWarnings({ orphans, view }: LeaderWork): HealthWarning[] {
   return [{ problem, command: 'skerry recover placement plan --config placement.yaml' }];
 }
 
-/** Checks every shard and every store for health issues. */
-export function examineCluster(
-  member: PlacementMember,
-  work: LeaderWork | null,
-): UnhealthyShards & { readonly issues: readonly HealthIssue[] } {
-  const counts = work === null ? countLeaderless(member) : countUnhealthyShards(work.view);
-  const blocked: HealthIssue[] = [];
-  for (const shard of member.state.shards.all()) {
-    if (work === null) break;
-    const found = work.planner.blocked.get(shard.shardId);
-    // A throttled repair is not an issue, because it will start eventually.
-    if (found === undefined || found.blocker.kind === 'limit') continue;
-    const reason = `${found.desired.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
-    blocked.push({ text: `shard ${shard.shardId}: ${reason}`, command: `skerry shard why ${shard.shardId}` });
-  }
-  return { ...counts, issues: findHealthIssues(member, work, counts, blocked) };
-}
-
-/** A member that does not lead can only count the shards for which it knows no leader. */
-function countLeaderless({ state, leaders }: PlacementMember): UnhealthyShards {
-  const leaderless = [...state.shards.all()].filter(
-    ({ shardId }) => (leaders.get(shardId)?.leaderReplicaId ?? 0) === 0,
-  );
-  return { withoutLeader: leaderless.length, underReplicated: 0 };
-}
-
 function findHealthIssues(
   member: PlacementMember,
   work: LeaderWork | null,
   counts: UnhealthyShards,
-  blocked: readonly HealthIssue[],
+  mirrors: readonly NamedMirror[],
 ): HealthIssue[] {
   const { state } = member;
   const found: HealthIssue[] = [
@@ -142,7 +158,7 @@ function findHealthIssues(
       );
     }
   }
-  found.push(...findFrozenIssues(listMirrors(state, work?.view ?? null, member.options.runtime.wallMs())));
+  found.push(...findFrozenIssues(mirrors));
   for (const { destination, report } of backupReports(state.metadata)) {
     if (report.problem === null) continue;
     const at = new Date(report.endedAtMs).toISOString();
@@ -157,21 +173,36 @@ function findHealthIssues(
   if (counts.underReplicated > 0) {
     add(`${shards(counts.underReplicated)} fewer healthy voters than required`, 'skerry operator list');
   }
-  const differences = [...(work?.scrubber.inconsistent.values() ?? [])].map((verdict): HealthIssue => ({
-    text: differenceLine(verdict),
-    command: `skerry shard verify ${verdict.shardId}`,
-  }));
-  found.push(...differences.slice(0, listedIssuesMax));
-  if (differences.length > listedIssuesMax) {
-    const more = plural(differences.length - listedIssuesMax, 'more shard has', 'more shards have');
+  return work === null ? found : [...found, ...findShardIssues(work)];
+}
+
+/** Names the first few shards whose replicas differ or whose repair is blocked, and counts the others. */
+function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked } }: LeaderWork): HealthIssue[] {
+  const found: HealthIssue[] = [];
+  const add = (text: string, command: string): void => void found.push({ text, command });
+  for (const verdict of takeListed(inconsistent.values()))
+    add(differenceLine(verdict), `skerry shard verify ${verdict.shardId}`);
+  if (inconsistent.size > listedIssuesMax) {
+    const more = plural(inconsistent.size - listedIssuesMax, 'more shard has', 'more shards have');
     add(`${more} replicas that differ`, 'skerry shard verify --all');
   }
-  found.push(...blocked.slice(0, listedIssuesMax));
-  if (blocked.length > listedIssuesMax) {
-    const more = plural(blocked.length - listedIssuesMax, 'more shard is', 'more shards are');
+  // A throttled repair is not an issue, because it will start eventually.
+  for (const shardId of takeListed(blocked.stuck).sort((a, b) => a - b)) {
+    const { desired, blocker } = must(blocked.get(shardId), 'a blocked shard');
+    const reason = `${desired.reason}; ${describeBlockingReason(blocker, view.nowMs)}`;
+    add(`shard ${shardId}: ${reason}`, `skerry shard why ${shardId}`);
+  }
+  if (blocked.stuck.size > listedIssuesMax) {
+    const more = plural(blocked.stuck.size - listedIssuesMax, 'more shard is', 'more shards are');
     add(`${more} waiting for repair`, 'skerry operator list');
   }
   return found;
+}
+
+function takeListed<T>(items: Iterable<T>): T[] {
+  const taken: T[] = [];
+  for (const item of items) if (taken.push(item) === listedIssuesMax) break;
+  return taken;
 }
 
 function shards(count: number): string {
@@ -266,7 +297,8 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     if (report === undefined) continue;
     // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
     // running.
-    const staysInMaintenance = phase === 'maintenance' && (work.drains.progress(storeId)?.perSecond ?? null) !== null;
+    const staysInMaintenance =
+      phase === 'maintenance' && (work.monitor.drains.progress(storeId)?.perSecond ?? null) !== null;
     if (staysInMaintenance && view.isConnected(storeId)) {
       add('is in maintenance, so it gets no leaders or replicas', `skerry store drain ${storeId} --cancel`);
     }

@@ -1,8 +1,16 @@
 import { StoreState } from '../../src/net/gen/skerry/v1/meta.js';
 import type { ReplicaProgress, ShardReport, StoreReport } from '../../src/net/gen/skerry/v1/placement.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
-import { formerLeaderLoadMs, hotShardShare, hotShardOpsMin, reconnectGraceMs } from '../limits.js';
+import {
+  firstReportsPauseMs,
+  firstReportsWaitMs,
+  formerLeaderLoadMs,
+  hotShardShare,
+  hotShardOpsMin,
+  reconnectGraceMs,
+} from '../limits.js';
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
+import { ShardCensus } from './shard_census.js';
 import { SlowStores } from './slow_stores.js';
 import { type LinkObservation, StoreLinks } from './store_links.js';
 import { WallClocks } from './wall_clocks.js';
@@ -46,6 +54,8 @@ interface HeldLoad {
 interface StoreObservation {
   readonly report: StoreReport;
   readonly atMs: number;
+  /** When a frame last arrived, if it had to wait behind others. Otherwise it equals `atMs`. */
+  heardAtMs: number;
   /** When the session that sent this report closed, or null while it is open. */
   sessionEndedAtMs: number | null;
 }
@@ -76,6 +86,7 @@ export class ClusterView {
   readonly #getState: () => ClusterState;
   readonly leaders: LeaderTable;
   readonly slowStores: SlowStores;
+  readonly census: ShardCensus;
   times: StoreTimes;
   /** True while an administrator lets slow stores keep their leaders. */
   areEvictionsPaused = false;
@@ -94,6 +105,9 @@ export class ClusterView {
   /** Temporary rules for a dry run, by keyspace. */
   readonly #dryRunRules = new Map<number, PlacementRules>();
   readonly #heldLoads = new Map<number, HeldLoad>();
+  /** When a store or a shard last reported for the first time, or null once the first reports are in. */
+  #firstReportAtMs: number | null;
+  #wasHealthKnown = false;
   /** Null if it must be computed again. */
   #links: StoreLinks | null = null;
 
@@ -106,6 +120,8 @@ export class ClusterView {
     this.times = options.times;
     this.#sinceMs = options.sinceMs;
     this.#now = options.sinceMs;
+    this.#firstReportAtMs = options.sinceMs;
+    this.census = new ShardCensus(this);
     this.slowStores = new SlowStores(readSlowMarks(this.state.metadata), options.sinceMs);
   }
 
@@ -151,7 +167,8 @@ export class ClusterView {
   storeHeartbeat(storeId: number, report: StoreReport): number[] {
     if (this.#observations.has(storeId) && !this.isConnected(storeId))
       this.#flapping.recordReconnect(storeId, this.#now);
-    this.#observations.set(storeId, { report, atMs: this.#now, sessionEndedAtMs: null });
+    if (!this.#observations.has(storeId)) this.#noteFirstReport();
+    this.#observations.set(storeId, { report, atMs: this.#now, heardAtMs: this.#now, sessionEndedAtMs: null });
     this.#links = null;
     this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
@@ -170,7 +187,14 @@ export class ClusterView {
       this.#quarantined.set(replicaId, { storeId, shardId, isContradicted });
       changed.push(shardId);
     }
+    for (const shardId of changed) this.census.count(shardId);
     return changed;
+  }
+
+  /** Called when a frame of a store has to wait. The leader's own backlog must not disconnect the store. */
+  heardFrom(storeId: number): void {
+    const observation = this.#observations.get(storeId);
+    if (observation?.sessionEndedAtMs === null && this.isConnected(storeId)) observation.heardAtMs = this.#now;
   }
 
   /** Called when a store's session closes. The store may reconnect shortly. */
@@ -204,6 +228,7 @@ export class ClusterView {
     const { progress } = report;
     // Until a new leader has measured the size, keep the size that the former leader reported.
     const former = this.#statuses.get(reported.shardId);
+    if (former === undefined) this.#noteFirstReport();
     const { approximateBytes, approximateKeys } = report.sizeKnown ? report : (former ?? report);
     const { version } = reported.epoch;
     const sizeKnown = report.sizeKnown || (former?.sizeKnown === true && former.version === version);
@@ -258,8 +283,9 @@ export class ClusterView {
     };
   }
 
-  /** Updates the per-store totals after the shard's replicas, leader, size or load may have changed. */
+  /** Updates the totals after the shard's replicas, leader, size or load may have changed. */
   shardChanged(shardId: number): void {
+    this.census.count(shardId);
     const shard = this.state.shards.get(shardId);
     const status = this.#statuses.get(shardId);
     if (shard === undefined || status === undefined) {
@@ -362,7 +388,7 @@ export class ClusterView {
   }
 
   #silenceMs(storeId: number): number {
-    return this.#now - (this.#observations.get(storeId)?.atMs ?? this.#firstSeenMs.get(storeId) ?? this.#sinceMs);
+    return this.#now - (this.#observations.get(storeId)?.heardAtMs ?? this.#firstSeenMs.get(storeId) ?? this.#sinceMs);
   }
 
   /** True when the store reported to this view recently. */
@@ -472,12 +498,39 @@ export class ClusterView {
     return true;
   }
 
+  /** Whether the stores have had time to report their shards. In a large cluster, that takes many seconds. */
+  hasShardReports(): boolean {
+    if (!this.isWarmedUp()) return false;
+    if (this.#firstReportAtMs === null) return true;
+    const isArriving = this.#now - this.#firstReportAtMs < firstReportsPauseMs && this.ageMs < firstReportsWaitMs;
+    if (isArriving && this.census.reported < this.state.shards.size) return false;
+    this.#firstReportAtMs = null;
+    return true;
+  }
+
+  /** Whether the census shows the health of all shards, as of its last refresh. */
+  isHealthKnown(): boolean {
+    const isKnown = this.hasShardReports() && this.census.isComplete;
+    this.#wasHealthKnown ||= isKnown;
+    return isKnown;
+  }
+
+  /** Like isHealthKnown(), but stays true while the census catches up with a later change. */
+  wasHealthKnown(): boolean {
+    return this.isHealthKnown() || this.#wasHealthKnown;
+  }
+
+  #noteFirstReport(): void {
+    if (this.#firstReportAtMs !== null) this.#firstReportAtMs = this.#now;
+  }
+
   /** Forgets the reports of a shard that is no longer in the state. */
   forgetShard(shardId: number): void {
     this.#statuses.delete(shardId);
     this.#heldLoads.delete(shardId);
     this.#use.forget(shardId);
     this.leaders.forget(shardId);
+    this.census.count(shardId);
   }
 
   /** Whether the shard has a reachable leader and all of its replicas are connected and caught up. */

@@ -1,4 +1,5 @@
-import { keyBandsMax, keyColumnsMax } from '../limits.js';
+import { keyBandsMax, keyColumnsMax, workPerTurnMax } from '../limits.js';
+import { advance, type Steps } from '../paced_work.js';
 import type { ClusterView } from './cluster_view.js';
 import type { ShardLoad } from './recent_activity.js';
 
@@ -23,9 +24,22 @@ export class KeyColumns {
   /** Oldest first. */
   readonly all: KeyColumn[] = [];
 
-  add(view: ClusterView, findLoad: FindLoad, atWallMs: number): void {
+  #building: Steps | null = null;
+
+  /** Begins a column, unless the previous one is still being built. */
+  add(view: ClusterView, measureShards: () => FindLoad, atWallMs: number): void {
+    this.#building ??= this.#build(view, measureShards(), atWallMs);
+    this.advance();
+  }
+
+  /** Continues the column by one slice. A large cluster gets fewer columns, at the same cost per second. */
+  advance(): void {
+    if (this.#building !== null && advance(this.#building, workPerTurnMax)) this.#building = null;
+  }
+
+  *#build(view: ClusterView, findLoad: FindLoad, atWallMs: number): Steps {
     const { state } = view;
-    const shardsPerBand = Math.ceil(state.shards.size / keyBandsMax);
+    const shardsPerBand = Math.max(1, Math.ceil(state.shards.size / keyBandsMax));
     const before = this.all.at(-1)?.keyspaces;
     const keyspaces = new Map<number, Bands>();
     for (const { keyspaceId } of state.keyspaces.all()) {
@@ -34,7 +48,7 @@ export class KeyColumns {
       if (count === 0 || keyspaces.size === keyBandsMax) continue;
       keyspaces.set(
         keyspaceId,
-        computeBands(view, findLoad, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)),
+        yield* computeBands(view, findLoad, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)),
       );
     }
     this.all.push({ atWallMs, keyspaces });
@@ -42,22 +56,24 @@ export class KeyColumns {
   }
 }
 
-function computeBands(
+function* computeBands(
   view: ClusterView,
   findLoad: FindLoad,
   keyspaceId: number,
   count: number,
   shardsPerBand: number,
   before: Bands | undefined,
-): Bands {
+): Steps<Bands> {
   const starts: Buffer[] = [];
   const reads = new Float32Array(count);
   const writes = new Float32Array(count);
   const bytes = new Float32Array(count);
   let at = 0;
   for (const { shardId, startKey } of view.state.shards.in(keyspaceId)) {
-    const band = Math.floor(at / shardsPerBand);
-    if (at++ % shardsPerBand === 0) starts.push(startKey);
+    yield 1;
+    // The last band also takes the shards that were split off in the meantime.
+    const band = Math.min(count - 1, Math.floor(at++ / shardsPerBand));
+    if (band === starts.length) starts.push(startKey);
     const status = view.status(shardId);
     if (status === undefined) continue;
     const load = findLoad(shardId);

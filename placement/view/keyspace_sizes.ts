@@ -8,12 +8,6 @@ export interface KeyspaceSize {
 }
 
 export function measureKeyspace(view: ClusterView, keyspaceId: number): KeyspaceSize {
-  const size = { shards: 0, bytes: 0, keys: 0 };
-  for (const { shardId } of view.state.shards.in(keyspaceId)) {
-    const status = view.status(shardId);
-    size.shards++;
-    size.bytes += status?.approximateBytes ?? 0;
-    size.keys += status?.approximateKeys ?? 0;
-  }
-  return size;
+  const { bytes, keys } = view.census.keyspace(keyspaceId);
+  return { shards: view.state.shards.countShards(keyspaceId), bytes, keys };
 }

@@ -54,9 +54,8 @@ export class LeaderTable {
     this.#byShard.delete(shardId);
   }
 
-  /** Removes the entries of all shards for which `exists` returns false. */
-  keepOnly(exists: (shardId: number) => boolean): void {
-    for (const shardId of this.#byShard.keys()) if (!exists(shardId)) this.forget(shardId);
+  shardIds(): IterableIterator<number> {
+    return this.#byShard.keys();
   }
 
   #link(shardId: number, storeId: number): void {

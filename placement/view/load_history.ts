@@ -7,7 +7,6 @@ import type { ClusterView } from './cluster_view.js';
 import { KeyColumns } from './key_columns.js';
 import { type LoadPoint, LoadSeries } from './load_series.js';
 import type { RecentActivity, StoreSummary } from './recent_activity.js';
-import { countUnhealthyShards } from './shard_health.js';
 
 const savedSchema = z.record(z.string(), z.array(z.number().nullable()));
 
@@ -44,7 +43,7 @@ export class LoadHistory {
       if (point !== null) points.push(point);
     }
     this.cluster.add({ ...sumPoints(points), ...countShards(view) }, atWallMs);
-    if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, this.#activity.measureShards(), atWallMs);
+    if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, () => this.#activity.measureShards(), atWallMs);
     return this.cluster.takeUnsaved().map(([range, samples]) => setRecord(`load/${range}`, samples));
   }
 }
@@ -53,8 +52,9 @@ type ShardCounts = Pick<LoadPoint, 'unavailableShards' | 'underReplicatedShards'
 const noShardCounts: ShardCounts = { unavailableShards: null, underReplicatedShards: null };
 
 function countShards(view: ClusterView): ShardCounts {
-  if (!view.isWarmedUp()) return noShardCounts;
-  const { withoutLeader, underReplicated } = countUnhealthyShards(view);
+  view.census.refresh();
+  if (!view.isHealthKnown()) return noShardCounts;
+  const { withoutLeader, underReplicated } = view.census.unhealthy;
   return { unavailableShards: withoutLeader, underReplicatedShards: underReplicated };
 }
 

@@ -38,9 +38,8 @@ export function findMirror(
   wallMs: number,
 ): NamedMirror | null {
   const peers = new Map<MirrorRole, KeyspaceMirror['peer']>();
-  for (const { shardId } of view === null ? [] : state.shards.in(keyspaceId)) {
-    const mirror = view?.status(shardId)?.mirror;
-    if (mirror !== undefined) peers.set(mirror.role, mirror.peer);
+  for (const [role, [shardId = 0]] of view?.census.keyspace(keyspaceId).mirrors ?? []) {
+    peers.set(role, view?.status(shardId)?.mirror?.peer);
   }
   const report = findReport(state, keyspaceId, name);
   if (peers.size === 0 && report !== null)

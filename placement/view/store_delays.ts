@@ -35,6 +35,8 @@ interface Interval {
   /** True if the event loop paused for long enough to make round trips late. */
   readonly hasPaused: boolean;
   readonly peers: readonly PeerRoundTrips[];
+  /** True if a round trip was late. */
+  readonly isLate: boolean;
 }
 
 /** The round trips between two stores, as measured from both ends. */
@@ -42,6 +44,15 @@ interface Link {
   readonly ends: readonly [number, number];
   count: number;
   lateCount: number;
+}
+
+/** The links in ascending order of their share of late round trips. */
+interface RankedLinks {
+  readonly shares: readonly number[];
+  /** The positions of each store's links in `shares`, in ascending order. */
+  readonly positions: ReadonlyMap<number, readonly number[]>;
+  /** The stores that have a link with a late round trip. */
+  readonly lateEnds: ReadonlySet<number>;
 }
 
 /** The event loop comes first, because its lag also delays everything else. */
@@ -78,6 +89,7 @@ export class StoreDelays {
       isBusy: uptimeMs < storeWarmUpMs || cpuUs / 1_000 >= busyCpuCores * intervalMs,
       hasPaused: (load?.eventLoopLagP99Us ?? 0) / 1_000 >= loopPauseMs,
       peers: delays.peers,
+      isLate: delays.peers.some(({ lateCount }) => lateCount > 0),
     });
     this.#intervals.set(storeId, intervals);
     this.#pauses.set(
@@ -132,8 +144,10 @@ export class StoreDelays {
         outliers.set(storeId, { cause, evidence });
       }
     }
-    const links = this.#sumLinks(storeIds, nowMs);
-    for (const storeId of new Set(links.filter((link) => link.lateCount > 0).flatMap(({ ends }) => ends))) {
+    const isLate = (one: Interval): boolean => one.isLate;
+    if (!storeIds.some((storeId) => this.#since(storeId, nowMs - linkWindowMs).some(isLate))) return outliers;
+    const links = rankLinks(this.#sumLinks(storeIds, nowMs));
+    for (const storeId of links.lateEnds) {
       const outlier = outliers.has(storeId) ? null : this.#judgeLinks(storeId, links, nowMs, scale);
       if (outlier !== null) outliers.set(storeId, outlier);
     }
@@ -144,17 +158,18 @@ export class StoreDelays {
    * A link has two ends, so a store is blamed only if most of its links are much worse than the links between
    * the other stores.
    */
-  #judgeLinks(storeId: number, links: readonly Link[], nowMs: number, scale: number): Outlier | null {
-    const late = this.#since(storeId, nowMs - linkWindowMs).filter((interval) =>
-      this.#withoutPauses(interval).some(({ lateCount }) => lateCount > 0),
+  #judgeLinks(storeId: number, { shares, positions }: RankedLinks, nowMs: number, scale: number): Outlier | null {
+    const late = this.#since(storeId, nowMs - linkWindowMs).filter(
+      (interval) => interval.isLate && this.#withoutPauses(interval).some(({ lateCount }) => lateCount > 0),
     );
     if (!isLongEnough(late)) return null;
-    const shares = (isOwn: boolean): number[] =>
-      links.filter(({ ends }) => ends.includes(storeId) === isOwn).map((link) => link.lateCount / link.count);
-    const sorted = shares(true).sort((a, b) => a - b);
-    const own = sorted[(sorted.length - 1) >> 1] ?? 0;
+    const ownPositions = positions.get(storeId) ?? [];
+    const own = shares[ownPositions[(ownPositions.length - 1) >> 1] ?? -1] ?? 0;
     if (own < scale * lateShareMin) return null;
-    const others = median(shares(false));
+    // Finds the upper median of the other links by skipping this store's, instead of sorting them again.
+    let middle = (shares.length - ownPositions.length) >> 1;
+    for (const position of ownPositions) if (position <= middle) middle++;
+    const others = shares[middle] ?? Infinity;
     if (own < scale * outlierFactor * others) return null;
     const percent = (share: number): string => `${Math.round(100 * share)}%`;
     const evidence = `${percent(own)} of its round trips are late, against ${percent(others)} between the other stores`;
@@ -162,16 +177,22 @@ export class StoreDelays {
   }
 
   #sumLinks(storeIds: readonly number[], nowMs: number): Link[] {
-    const compared = new Set(storeIds);
-    const links = new Map<string, Link>();
-    for (const storeId of storeIds) {
-      for (const peer of this.#since(storeId, nowMs - linkWindowMs).flatMap((one) => this.#withoutPauses(one))) {
-        if (!compared.has(peer.storeId)) continue;
-        const ends = [Math.min(storeId, peer.storeId), Math.max(storeId, peer.storeId)] as const;
-        const link = links.get(ends.join()) ?? { ends, count: 0, lateCount: 0 };
-        link.count += peer.count;
-        link.lateCount += peer.lateCount;
-        links.set(ends.join(), link);
+    const numbers = new Map(storeIds.map((storeId, at) => [storeId, at]));
+    const links = new Map<number, Link>();
+    for (const [storeId, own] of numbers) {
+      for (const interval of this.#since(storeId, nowMs - linkWindowMs)) {
+        for (const peer of this.#withoutPauses(interval)) {
+          const other = numbers.get(peer.storeId);
+          if (other === undefined) continue;
+          const key = Math.min(own, other) * numbers.size + Math.max(own, other);
+          let link = links.get(key);
+          if (link === undefined) {
+            const ends = [Math.min(storeId, peer.storeId), Math.max(storeId, peer.storeId)] as const;
+            links.set(key, (link = { ends, count: 0, lateCount: 0 }));
+          }
+          link.count += peer.count;
+          link.lateCount += peer.lateCount;
+        }
       }
     }
     return [...links.values()];
@@ -197,6 +218,21 @@ export class StoreDelays {
   #since(storeId: number, sinceMs: number): Interval[] {
     return (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => atMs > sinceMs);
   }
+}
+
+function rankLinks(links: Link[]): RankedLinks {
+  const lateEnds = new Set(links.filter((link) => link.lateCount > 0).flatMap(({ ends }) => ends));
+  const share = ({ lateCount, count }: Link): number => lateCount / count;
+  const positions = new Map<number, number[]>();
+  links.sort((a, b) => share(a) - share(b));
+  for (const [at, { ends }] of links.entries()) {
+    for (const storeId of ends) {
+      const own = positions.get(storeId);
+      if (own === undefined) positions.set(storeId, [at]);
+      else own.push(at);
+    }
+  }
+  return { shares: links.map(share), positions, lateEnds };
 }
 
 function isLongEnough(intervals: readonly Interval[]): boolean {

@@ -113,7 +113,7 @@ t.test('settings, events and the load history survive a change of the placement 
   const cluster = await ScriptedCluster.start(3, withoutBalance, 3);
   const { group } = cluster;
   await cluster.call(AdminService.setSettings, { values: { 'pause.merges': 'true' } });
-  const samples = () => group.memberOf(group.leader).leading?.history.cluster.samples(15) ?? [];
+  const samples = () => group.memberOf(group.leader).leading?.monitor.history.cluster.samples(15) ?? [];
   await group.clock.advance(70_000);
   const [first] = samples();
   group.leader.kill();

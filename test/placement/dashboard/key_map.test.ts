@@ -2,7 +2,14 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
 import { buildKeyMap } from '../../../placement/dashboard/key_map.js';
-import { keyBandsMax, keyColumnsMax, keyRowsShownMax, loadSamplesMax } from '../../../placement/limits.js';
+import {
+  keyBandsMax,
+  keyColumnsMax,
+  keyRowsShownMax,
+  loadSamplesMax,
+  workPerTurnMax,
+} from '../../../placement/limits.js';
+import { finish } from '../../../placement/paced_work.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { type Bands, project } from '../../../placement/view/key_columns.js';
@@ -46,7 +53,7 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
   const activity = new RecentActivity(view);
   const history = new LoadHistory(view, activity);
   history.sample(1_000);
-  const map = buildKeyMap({ view, history, activity }, { keyspace: 'ks1' });
+  const map = finish(buildKeyMap({ view, history, activity }, { keyspace: 'ks1' }));
   t.strictSame(
     map.rows.map(({ hottestShardId, values }) => [hottestShardId, ...values]),
     [
@@ -59,9 +66,9 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
     map.hottest.map(({ shardId }) => shardId),
     [2, 1, 3],
   );
-  t.equal(buildKeyMap({ view, history, activity }, {}).keyspace, 'ks1', 'the largest keyspace comes first');
-  t.throws(() => buildKeyMap({ view, history, activity }, { keyspace: 'other' }), /other/);
-  t.throws(() => buildKeyMap({ view, history, activity }, { by: 'constructor' }), /constructor/);
+  t.equal(finish(buildKeyMap({ view, history, activity }, {})).keyspace, 'ks1', 'the largest keyspace comes first');
+  t.throws(() => finish(buildKeyMap({ view, history, activity }, { keyspace: 'other' })), /other/);
+  t.throws(() => finish(buildKeyMap({ view, history, activity }, { by: 'constructor' })), /constructor/);
 });
 
 t.test('the load history is bounded regardless of how long the leader runs', async (t) => {
@@ -71,7 +78,7 @@ t.test('the load history is bounded regardless of how long the leader runs', asy
   for (let at = 0; at < 2 * keyColumnsMax + 10; at++) history.sample(at);
   t.equal(history.cluster.samples(15).length, loadSamplesMax);
   t.equal(history.keys.all.length, keyColumnsMax);
-  const { columnsAtS } = buildKeyMap({ view, history, activity }, {});
+  const { columnsAtS } = finish(buildKeyMap({ view, history, activity }, {}));
   t.equal(columnsAtS.length, keyColumnsMax);
 });
 
@@ -110,13 +117,17 @@ furtherTest(t, 'the history and the response stay small with 100,000 shards', as
   }
   const activity = new RecentActivity(view);
   const history = new LoadHistory(view, activity);
-  for (let at = 0; at < 4; at++) history.sample(at * 5_000);
+  for (let at = 0; at < 4; at++) {
+    history.sample(at * 5_000);
+    for (let slice = 0; slice < count / workPerTurnMax; slice++) history.keys.advance();
+  }
+  t.equal(history.keys.all.length, 2);
   const { starts } = must(history.keys.all.at(-1)?.keyspaces.get(1), 'the keyspace');
   t.ok(starts.length <= keyBandsMax, `${starts.length} bands`);
   t.equal(history.keys.all[0]?.keyspaces.get(1)?.starts, starts, 'all columns share them');
-  const map = buildKeyMap({ view, history, activity }, { by: 'bytes' });
+  const map = finish(buildKeyMap({ view, history, activity }, { by: 'bytes' }));
   t.ok(map.rows.length <= keyRowsShownMax);
   t.ok(JSON.stringify(map).length < 300_000, `${JSON.stringify(map).length} bytes`);
-  const [hottest] = buildKeyMap({ view, history, activity }, { by: 'writes' }).hottest;
+  const [hottest] = finish(buildKeyMap({ view, history, activity }, { by: 'writes' })).hottest;
   t.equal(hottest?.shardId, 77_778);
 });

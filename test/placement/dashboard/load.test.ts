@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { buildPage } from '../../../placement/dashboard/pages.js';
 import type { PageContext } from '../../../placement/dashboard/page_query.js';
+import { finish } from '../../../placement/paced_work.js';
 import type { PageResponses } from '../../../src/model/dashboard_responses.js';
 import { keyspaceName } from '../../sim/workload.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
@@ -13,7 +14,7 @@ t.test('the pages show only successful writes as writes, and only while they las
   const look = <P extends 'overview' | 'keys'>(page: P): PageResponses[P] => {
     const member = must(cluster.placementLeader(), 'a leader');
     const context = { member, work: must(member.leading, 'its work') } as PageContext;
-    return buildPage(context, page, { keyspace: keyspaceName }) as PageResponses[P];
+    return finish(buildPage(context, page, { keyspace: keyspaceName })) as PageResponses[P];
   };
   const repeat = async (times: number, step: () => Promise<unknown>): Promise<void> => {
     for (let n = 0; n < times; n++) {

@@ -18,6 +18,11 @@ function listSpreads({ state }: SimCluster): string[] {
   return [...new Set(spreads)];
 }
 
+function listWarnings({ state, view: { census } }: SimCluster): object[] {
+  census.refresh();
+  return findMachineWarnings(state, census.dependents);
+}
+
 for (const [machines, replicas, spread] of [
   ['aaabbbccc', 3, '1+1+1'],
   ['aaaaaabc', 3, '1+1+1'],
@@ -35,7 +40,7 @@ for (const [machines, replicas, spread] of [
     t.not(cluster.runUntilQuiet(2_000), -1);
     t.equal(cluster.state.shards.idsOn(1).size, 0);
     t.strictSame(listSpreads(cluster), [spread], 'neither does a repair');
-    t.strictSame(findMachineWarnings(cluster.state), []);
+    t.strictSame(listWarnings(cluster), []);
   });
 }
 
@@ -46,13 +51,13 @@ t.test('a cluster on one machine works with a warning, and spreads out when mach
   cluster.run(100);
   t.strictSame([cluster.finished.length, cluster.planner.blocked.size], [0, 0], 'nothing is moved or blocked');
   const warning = { problem: /^stores 1, 2, 3 run on one machine, and 30 shards would lose the quorum with it/ };
-  assertMatch(t, findMachineWarnings(cluster.state), [warning]);
+  assertMatch(t, listWarnings(cluster), [warning]);
   addStores(cluster, 'b');
   t.not(cluster.runUntilQuiet(2_000), -1);
   t.strictSame(listSpreads(cluster), ['2+1']);
-  assertMatch(t, findMachineWarnings(cluster.state), [warning]);
+  assertMatch(t, listWarnings(cluster), [warning]);
   addStores(cluster, 'c');
   t.not(cluster.runUntilQuiet(2_000), -1);
   t.strictSame(listSpreads(cluster), ['1+1+1']);
-  t.strictSame(findMachineWarnings(cluster.state), []);
+  t.strictSame(listWarnings(cluster), []);
 });

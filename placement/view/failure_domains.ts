@@ -1,0 +1,45 @@
+import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { distinctValues, hostLabel, largestShare, machineName } from '../planning/isolation.js';
+import { hasLabels, type PlacementRules, spreadDefault } from '../planning/rules/placement_rules.js';
+import type { ClusterState } from '../state/cluster_state.js';
+import type { ShardRecord, StoreRecord } from '../state/state_records.js';
+
+/** With fewer zones, one of them always holds at least half of the voters. */
+export const zonesMin = 3;
+
+/**
+ * Returns the label over which the stores allow a safe spread, or null. It replaces one that no store has.
+ */
+export function findSpreadLabel(state: ClusterState, { spread, votersOn }: PlacementRules): string | null {
+  const stores = [...state.stores.all()].filter((store) => store.state === 'up' && hasLabels(store, votersOn));
+  const label = stores.some(({ labels }) => labels.some(({ key }) => key === spread)) ? spread : spreadDefault;
+  return distinctValues(stores, label) >= zonesMin ? label : null;
+}
+
+/** Whether the loss of all stores with one value of the label would leave the voters without a majority. */
+export function dependsOnOneZone(voters: readonly StoreRecord[], label: string): boolean {
+  return voters.length >= zonesMin && 2 * largestShare(voters, label) >= voters.length;
+}
+
+/** Returns the machine of a store that may share it with other replicas, or null. A `host` is never shared. */
+export function findSharedMachine(store: StoreRecord): string | null {
+  const name = machineName(store);
+  return store.state === 'tombstone' || name === hostLabel(store) ? null : name;
+}
+
+const noMachines: readonly string[] = [];
+
+/** Returns the machines that have several voters of the shard, and without which it has no majority. */
+export function findDependentMachines(
+  { replicas }: ShardRecord,
+  machineOf: (storeId: number) => string | null,
+): readonly string[] {
+  const machines = replicas.filter(({ role }) => role === ReplicaRole.VOTER).map(({ storeId }) => machineOf(storeId));
+  let found = noMachines;
+  for (const machine of machines) {
+    if (machine === null || found.includes(machine)) continue;
+    const here = machines.filter((other) => other === machine).length;
+    if (here > 1 && 2 * here >= machines.length) found = [...found, machine];
+  }
+  return found;
+}

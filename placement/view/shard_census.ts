@@ -1,0 +1,290 @@
+import { must } from '../../src/base/assert.js';
+import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import type { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
+import { workPerTurnMax } from '../limits.js';
+import { advance, type Steps } from '../paced_work.js';
+import { labelsText } from '../planning/rules/placement_rules.js';
+import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
+import type { ClusterView, ShardStatus } from './cluster_view.js';
+import { dependsOnOneZone, findDependentMachines, findSharedMachine, findSpreadLabel } from './failure_domains.js';
+
+export interface UnhealthyShards {
+  withoutLeader: number;
+  underReplicated: number;
+}
+
+/** The sums over the shards of one keyspace. Sizes are the leaders' estimates, without replicas. */
+export class KeyspaceTotals {
+  bytes = 0;
+  keys = 0;
+  /** The shards whose size has been measured. */
+  measured = 0;
+  /** The number of leaders by store. */
+  readonly leaders = new Map<number, number>();
+  /** The shards that have reported a mirror role, by role. */
+  readonly mirrors = new Map<MirrorRole, Set<number>>();
+  /** The label over which the stores allow a safe spread, or null. */
+  spreadLabel: string | null = null;
+  /** The shards that would lose their quorum with one value of that label. */
+  readonly exposed = new Set<number>();
+  /** The number of voters with which its shards are compared. */
+  voters = 0;
+  /** Grows whenever a shard is counted. */
+  changes = 0;
+}
+
+/** What one shard has added to the totals. */
+interface Entry {
+  readonly totals: KeyspaceTotals;
+  readonly status: ShardStatus | undefined;
+  readonly leaderStoreId: number;
+  readonly isWithoutLeader: boolean;
+  readonly isUnderReplicated: boolean;
+  readonly isExposed: boolean;
+  readonly machines: readonly string[];
+}
+
+/** What the entries assume about a store. */
+interface StoreFacts {
+  readonly record: StoreRecord;
+  readonly isConnected: boolean;
+  readonly machine: string | null;
+}
+
+/**
+ * Running totals over all shards, so that health, metrics and quotas never visit every shard.
+ *
+ * A shard is counted again whenever it changes. A change of a store or a keyspace affects many shards, which
+ * refresh() and recount() count again in slices. Until then the totals lag, and `isComplete` is false.
+ */
+export class ShardCensus {
+  readonly #view: ClusterView;
+  readonly #entries = new Map<number, Entry>();
+  readonly #unhealthy: UnhealthyShards = { withoutLeader: 0, underReplicated: 0 };
+  readonly #machines = new Map<string, number>();
+  readonly #stores = new Map<number, StoreFacts>();
+  readonly #keyspaces = new Map<number, KeyspaceTotals>();
+  /** The keyspace records as of the last refresh. */
+  readonly #records = new Map<number, KeyspaceRecord>();
+  /** The results of findSpreadLabel() for the current stores, by the rules that it reads. */
+  readonly #spreadLabels = new Map<string, string | null>();
+  /** The recounts that have not ended, by subject. */
+  readonly #recounts = new Map<string, Steps>();
+  #reported = 0;
+
+  constructor(view: ClusterView) {
+    this.#view = view;
+    this.#recounts.set('all', this.#countAll());
+  }
+
+  /** Whether the totals were exact at the last refresh. */
+  get isComplete(): boolean {
+    return this.#recounts.size === 0;
+  }
+
+  get unhealthy(): Readonly<UnhealthyShards> {
+    return this.#unhealthy;
+  }
+
+  /** The number of shards whose leader has reported to this view. */
+  get reported(): number {
+    return this.#reported;
+  }
+
+  /** The number of shards that would lose their quorum with a machine, by machine. */
+  get dependents(): ReadonlyMap<string, number> {
+    return this.#machines;
+  }
+
+  keyspace(keyspaceId: number): Readonly<KeyspaceTotals> {
+    return this.#keyspaces.get(keyspaceId) ?? noTotals;
+  }
+
+  /** Counts a shard again, or removes it from the totals if it no longer exists. */
+  count(shardId: number): void {
+    const shard = this.#view.state.shards.get(shardId);
+    const before = this.#entries.get(shardId);
+    if (before !== undefined) this.#add(shardId, before, -1);
+    if (shard === undefined) {
+      this.#entries.delete(shardId);
+      return;
+    }
+    const entry = this.#examine(shard);
+    this.#entries.set(shardId, entry);
+    this.#add(shardId, entry, 1);
+  }
+
+  /** Notices changes of stores and keyspaces, and recounts one slice. That suffices in a small cluster. */
+  refresh(): void {
+    this.#noticeKeyspaces(this.#noticeStores());
+    advance(this.recount(), workPerTurnMax);
+  }
+
+  /** Continues until the totals are complete. */
+  *recount(): Steps {
+    for (const [subject, steps] of this.#recounts) {
+      while (this.#recounts.get(subject) === steps) {
+        if (advance(steps, recountSlice)) this.#recounts.delete(subject);
+        else yield recountSlice;
+      }
+      yield 1;
+    }
+  }
+
+  /** Returns true if the record of a store has changed. */
+  #noticeStores(): boolean {
+    const view = this.#view;
+    const { stores } = view.state;
+    const changed: number[] = [];
+    let hasNewRecords = false;
+    for (const record of stores.all()) {
+      const { storeId } = record;
+      const before = this.#stores.get(storeId);
+      const isConnected = view.isConnected(storeId);
+      if (before?.record === record && before.isConnected === isConnected) continue;
+      hasNewRecords ||= before?.record !== record;
+      this.#stores.set(storeId, { record, isConnected, machine: findSharedMachine(record) });
+      changed.push(storeId);
+    }
+    for (const storeId of this.#stores.size > stores.size ? this.#stores.keys() : []) {
+      if (stores.get(storeId) !== undefined) continue;
+      this.#stores.delete(storeId);
+      hasNewRecords = true;
+      changed.push(storeId);
+    }
+    for (const storeId of changed) this.#restart(`store ${storeId}`, this.#countStore(storeId));
+    // A shard is on several stores, so one pass over all shards is cheaper than a pass for most stores.
+    if (changed.length > 0 && 3 * this.#recounts.size > stores.size) {
+      this.#recounts.clear();
+      this.#restart('all', this.#countAll());
+    }
+    return hasNewRecords;
+  }
+
+  #noticeKeyspaces(hasNewStores: boolean): void {
+    const { keyspaces } = this.#view.state;
+    if (hasNewStores) this.#spreadLabels.clear();
+    for (const [keyspaceId, totals] of this.#keyspaces) {
+      const record = keyspaces.get(keyspaceId);
+      if (record === undefined) {
+        this.#keyspaces.delete(keyspaceId);
+        this.#records.delete(keyspaceId);
+      } else if ((hasNewStores || record !== this.#records.get(keyspaceId)) && this.#adopt(record, totals)) {
+        this.#restart(`keyspace ${keyspaceId}`, this.#countKeyspace(keyspaceId));
+      }
+    }
+  }
+
+  /** Takes the rules of a keyspace. Returns true if its shards must be counted again. */
+  #adopt(record: KeyspaceRecord, totals: KeyspaceTotals): boolean {
+    const rules = this.#view.keyspaceRules(record);
+    const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
+    if (!this.#spreadLabels.has(name)) this.#spreadLabels.set(name, findSpreadLabel(this.#view.state, rules));
+    const spreadLabel = this.#spreadLabels.get(name) ?? null;
+    const hasChanged = spreadLabel !== totals.spreadLabel || record.replicaCount !== totals.voters;
+    totals.spreadLabel = spreadLabel;
+    totals.voters = record.replicaCount;
+    this.#records.set(record.keyspaceId, record);
+    return hasChanged;
+  }
+
+  /** The recount moves to the end, where a recount() in progress still reaches it. */
+  #restart(subject: string, steps: Steps): void {
+    this.#recounts.delete(subject);
+    this.#recounts.set(subject, steps);
+  }
+
+  *#countAll(): Steps {
+    for (const { shardId } of this.#view.state.shards.all()) yield this.#visit(shardId);
+  }
+
+  *#countStore(storeId: number): Steps {
+    const { state, leaders } = this.#view;
+    const held = state.shards.idsOn(storeId);
+    for (const shardId of held) yield this.#visit(shardId);
+    // A leader reports before its descriptor reaches the state.
+    for (const shardId of leaders.ledBy(storeId)) yield held.has(shardId) ? 1 : this.#visit(shardId);
+  }
+
+  *#countKeyspace(keyspaceId: number): Steps {
+    for (const { shardId } of this.#view.state.shards.in(keyspaceId)) yield this.#visit(shardId);
+  }
+
+  #visit(shardId: number): number {
+    this.count(shardId);
+    return 1;
+  }
+
+  #examine(shard: ShardRecord): Entry {
+    const view = this.#view;
+    const { shardId } = shard;
+    const totals = this.#findTotals(shard.keyspaceId);
+    const status = view.status(shardId);
+    const leaderStoreId = view.findLeader(shardId)?.leaderStoreId ?? 0;
+    const voters: StoreRecord[] = [];
+    let healthy = 0;
+    for (const { role, storeId, replicaId } of shard.replicas) {
+      if (role !== ReplicaRole.VOTER && role !== ReplicaRole.INCOMING_VOTER) continue;
+      const store = this.#stores.get(storeId);
+      if (store !== undefined && role === ReplicaRole.VOTER) voters.push(store.record);
+      const isDown = status?.progress.find((one) => one.replicaId === replicaId)?.down === true;
+      if (store?.isConnected === true && !isDown && !view.isQuarantined(replicaId)) healthy++;
+    }
+    return {
+      totals,
+      status,
+      leaderStoreId,
+      isWithoutLeader: this.#stores.get(leaderStoreId)?.isConnected !== true,
+      isUnderReplicated: healthy < (view.state.targets.get(shardId)?.voters ?? totals.voters),
+      isExposed: totals.spreadLabel !== null && dependsOnOneZone(voters, totals.spreadLabel),
+      machines: findDependentMachines(shard, this.#machineOf),
+    };
+  }
+
+  readonly #machineOf = (storeId: number): string | null => this.#stores.get(storeId)?.machine ?? null;
+
+  #findTotals(keyspaceId: number): KeyspaceTotals {
+    let totals = this.#keyspaces.get(keyspaceId);
+    if (totals !== undefined) return totals;
+    this.#keyspaces.set(keyspaceId, (totals = new KeyspaceTotals()));
+    const record = this.#view.state.keyspaces.get(keyspaceId);
+    if (record !== undefined) this.#adopt(record, totals);
+    return totals;
+  }
+
+  #add(shardId: number, entry: Entry, by: 1 | -1): void {
+    const { totals, status, leaderStoreId } = entry;
+    totals.changes++;
+    if (entry.isWithoutLeader) this.#unhealthy.withoutLeader += by;
+    if (entry.isUnderReplicated) this.#unhealthy.underReplicated += by;
+    if (entry.isExposed) mark(totals.exposed, shardId, by);
+    if (leaderStoreId !== 0) addCount(totals.leaders, leaderStoreId, by);
+    for (const machine of entry.machines) addCount(this.#machines, machine, by);
+    if (status === undefined) return;
+    this.#reported += by;
+    totals.bytes += by * status.approximateBytes;
+    totals.keys += by * status.approximateKeys;
+    if (status.sizeKnown) totals.measured += by;
+    if (status.mirror === undefined) return;
+    const { role } = status.mirror;
+    if (!totals.mirrors.has(role)) totals.mirrors.set(role, new Set());
+    if (mark(must(totals.mirrors.get(role), 'the shards of a role'), shardId, by) === 0) totals.mirrors.delete(role);
+  }
+}
+
+/** The shards that a recount visits between two yields. */
+const recountSlice = 256;
+const noTotals: Readonly<KeyspaceTotals> = new KeyspaceTotals();
+
+function addCount<Key>(counts: Map<Key, number>, key: Key, by: 1 | -1): void {
+  const count = (counts.get(key) ?? 0) + by;
+  if (count === 0) counts.delete(key);
+  else counts.set(key, count);
+}
+
+/** Adds or removes a shard, and returns the new size of the set. */
+function mark(shardIds: Set<number>, shardId: number, by: 1 | -1): number {
+  if (by === 1) shardIds.add(shardId);
+  else shardIds.delete(shardId);
+  return shardIds.size;
+}
