@@ -1,5 +1,9 @@
 import fc from 'fast-check';
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { DelayWindow } from '../../../src/model/delay_window.js';
 import { ClientAdmission } from '../../../src/client/core/load/client_admission.js';
 import { waitingOpBytes } from '../../../src/client/limits.js';
@@ -128,4 +132,20 @@ t.test('a deferred item frees its slot, and returns ahead of the queue although 
   for (const one of [deferred, parked]) admission.leave(one);
   t.equal(admission.next(), queued);
   t.equal(admission.deferred, 0);
+});
+
+t.test('the queue does not retain an operation that has left it, because it may have a large result', async (t) => {
+  const admission = new ClientAdmission<Item>(windowOf(1), 100, capacityFor(10));
+  const first = item(1);
+  admission.enter(first);
+  admission.enter(item(1));
+  admission.enter(item(1));
+  admission.leave(first);
+  const second = new WeakRef(must(admission.next(), 'the second item'));
+  // A weak reference keeps its target until the end of the current job.
+  await setImmediate();
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  t.equal(second.deref(), undefined);
+  t.equal(admission.waiting, 1);
 });

@@ -24,7 +24,8 @@ export class ClientAdmission<T extends Admitted> {
   readonly #waitingOpsMax: number;
   #bytes = 0;
   #parked = 0;
-  #queue: T[] = [];
+  /** The slots before `#head` are cleared, because a finished operation retains its result. */
+  #queue: (T | undefined)[] = [];
   #head = 0;
   #waiting = 0;
   #waitingBytes = 0;
@@ -158,7 +159,7 @@ export class ClientAdmission<T extends Admitted> {
       const item = this.#queue[this.#head];
       if (item === undefined) return null;
       if (!item.done && !this.#hasCapacity(item)) return null;
-      this.#head++;
+      this.#queue[this.#head++] = undefined;
       if (this.#head >= 1_024 && this.#head * 2 >= this.#queue.length) {
         this.#queue = this.#queue.slice(this.#head);
         this.#head = 0;
