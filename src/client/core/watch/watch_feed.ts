@@ -91,7 +91,7 @@ export class WatchFeed {
   }
 }
 
-function sumRowBytes(rows: readonly KeyRow[]): number {
+export function sumRowBytes(rows: readonly KeyRow[]): number {
   return rows.reduce((sum, { key, row }) => sum + key.length + row.length, 0);
 }
 

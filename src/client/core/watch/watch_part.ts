@@ -11,14 +11,14 @@ import {
 } from '../../../net/wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
-import { retryDelays, watchPageRows } from '../../limits.js';
+import { meteredPage, retryDelays, watchPageRows } from '../../limits.js';
 import type { BufferMeter } from '../raw_types.js';
 import { batchGet, toBatchItem } from '../router/batch.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import type { OperationInit } from '../router/operation.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import { fetchPage, rangeAfter } from '../router/range_scan.js';
-import { copyRow, type WatchFeed } from './watch_feed.js';
+import { copyRow, sumRowBytes, type WatchFeed } from './watch_feed.js';
 import { type OpenedWatch, WatchOperation } from './watch_operation.js';
 
 /** One change of a key. */
@@ -26,6 +26,11 @@ export type KeyChange =
   | ({ readonly type: 'set'; readonly key: Buffer } & DecodedRow)
   /** The entry was deleted, has expired, or did not exist when the watch began. */
   | { readonly type: Cause; readonly key: Buffer; readonly revision: number };
+
+interface Page {
+  readonly rows: readonly KeyRow[];
+  readonly rest: KeySpan | null;
+}
 
 /** The interface through which the parts of a watch reach the watch. */
 export interface PartHost {
@@ -254,7 +259,7 @@ export class WatchPart {
   }
 
   async *#pages(): AsyncGenerator<readonly KeyRow[], void, undefined> {
-    const { core, signal, prefix } = this.#host;
+    const { core, signal, meter } = this.#host;
     const key = this.#key;
     if (key !== null) {
       const row = await new Promise<Buffer | null>((resolve, reject) => {
@@ -266,20 +271,24 @@ export class WatchPart {
     // On a rescan most entries are unchanged, so read only the row headers, and fetch values for new
     // revisions.
     const keysOnly = this.#known.size > 0;
-    const request = {
-      prefix,
-      reverse: false,
-      keysOnly,
-      pageSize: watchPageRows,
-      consistency: consistencyLinearizable,
-      time: { timeoutMs: core.timeoutMs, endMs: Infinity },
-      signal,
-    };
+    const isMetered = meter !== undefined;
+    let pageSize = isMetered ? meteredPage.firstRows : watchPageRows;
     for (let span: KeySpan | null = this.#span; span !== null;) {
-      const page = await fetchPage(core, request, span, Infinity);
-      span = rangeAfter(page, span, false);
-      yield (keysOnly ? await this.#withValues(page.rows) : page.rows).map(copyRow);
+      const page = await this.#readPage(span, pageSize, keysOnly);
+      span = page.rest;
+      if (isMetered) pageSize = nextPageSize(page.rows, pageSize);
+      yield page.rows;
     }
+  }
+
+  /** This is a function of its own, so that the page's frame is freed while the consumer has the rows. */
+  async #readPage(span: KeySpan, pageSize: number, keysOnly: boolean): Promise<Page> {
+    const { core, signal, prefix } = this.#host;
+    const time = { timeoutMs: core.timeoutMs, endMs: Infinity };
+    const request = { prefix, reverse: false, keysOnly, pageSize, consistency: consistencyLinearizable, time, signal };
+    const page = await fetchPage(core, request, span, Infinity);
+    const rows = (keysOnly ? await this.#withValues(page.rows) : page.rows).map(copyRow);
+    return { rows, rest: rangeAfter(page, span, false) };
   }
 
   /**
@@ -312,4 +321,11 @@ export class WatchPart {
     }
     return changed;
   }
+}
+
+/** Assumes that the next rows are as large as the last ones. */
+function nextPageSize(rows: readonly KeyRow[], pageSize: number): number {
+  if (rows.length === 0) return pageSize;
+  const fitting = Math.floor((rows.length * meteredPage.bytes) / sumRowBytes(rows));
+  return Math.min(Math.max(fitting, 1), watchPageRows);
 }
