@@ -63,6 +63,7 @@ export async function snapshotRead(
   access: DatabaseAccess,
   body: Buffer,
   isEventual: boolean,
+  meter: BufferMeter,
 ): Promise<Uint8Array> {
   const ranges = decodeRanges(decodeBody(wire.SnapshotRead, body));
   checkRanges(ranges);
@@ -72,7 +73,7 @@ export async function snapshotRead(
     // that the caller cannot read, so the results are filtered.
     if (limit !== 1 || !mayRead(start)) access.require({ of: 'range', grant: 'read', start, end });
   }
-  const found = await readSnapshot(database, ranges, isEventual ? { consistency: 'stale' } : {});
+  const found = await readSnapshot(database, ranges, isEventual ? { consistency: 'stale' } : {}, meter);
   return wire.SnapshotReadOutput.encode({
     ranges: found.map((entries) => ({
       values: entries.filter(({ key }) => mayRead(key)).map(toWireEntry),

@@ -3,6 +3,7 @@ import { parseBearerToken, hashToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, within } from '../../base/runtime.js';
 import { type KeyspaceOptions, KeyspaceOpener } from '../../client/core/open_keyspace.js';
+import type { BufferMeter } from '../../client/core/raw_types.js';
 import { SkerryError } from '../../client/errors.js';
 import { type HttpExchange, startHttpExchanges } from '../../net/transport/port/http_exchanges.js';
 import type { SocketServer } from '../../net/transport/port/socket_server.js';
@@ -124,11 +125,9 @@ export class DenoKvServer {
     checkHeaders(exchange, this.#databaseIds);
     switch (call) {
       case '/snapshot_read':
-        this.#send(exchange, await calls.snapshotRead(database, access, body, isEventual));
-        return;
+        return this.#reply(exchange, (meter) => calls.snapshotRead(database, access, body, isEventual, meter));
       case '/atomic_write':
-        this.#send(exchange, await calls.write(database, access, body));
-        return;
+        return this.#reply(exchange, () => calls.write(database, access, body));
       case '/watch':
         return this.#watch(exchange, database, access, calls.decodeWatchedKeys(body));
       default:
@@ -171,15 +170,27 @@ export class DenoKvServer {
     }
   }
 
-  /** Sends the response to a read or write. It is in the account of streams until the client has read it. */
-  #send(exchange: HttpExchange, message: Uint8Array): void {
+  /**
+   * Runs a read or write and sends its response. The rows of ranges and a large response are in the account of
+   * streams until the client has read them.
+   */
+  async #reply(exchange: HttpExchange, run: (meter: BufferMeter) => Promise<Uint8Array>): Promise<void> {
+    let paced: PacedBody | undefined;
+    const open = (): PacedBody =>
+      (paced ??= new PacedBody(this.#options.streams, exchange, { source: () => null, check: () => undefined }));
+    const message = await run((bytes) => {
+      if (bytes === 0) return;
+      const body = open();
+      if (bytes > 0 && body.isClosed) throw new HttpError(serviceUnavailable, 'the request was ended during its read');
+      body.meter(bytes);
+    });
+    if (paced?.isClosed === true) return;
     const response = exchange.respond(200, 'application/x-protobuf');
-    if (message.length <= responsePartBytes) {
-      response.end(message);
-      return;
-    }
-    const body = new PacedBody(this.#options.streams, exchange, { source: () => null, check: () => undefined });
-    void body.write(response, message).then(() => response.end());
+    if (message.length <= responsePartBytes) response.end(message);
+    else
+      void open()
+        .write(response, message)
+        .then(() => response.end());
   }
 
   async #watch(exchange: HttpExchange, database: Source, access: calls.DatabaseAccess, keys: Buffer[]): Promise<void> {

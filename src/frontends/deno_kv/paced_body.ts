@@ -31,6 +31,10 @@ export class PacedBody {
     });
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   get isWriting(): boolean {
     return this.#writes > 0;
   }

@@ -1,6 +1,7 @@
 import { keyAfter } from '../../../model/encoded_key.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
+import type { BufferMeter } from '../../../client/core/raw_types.js';
 import type { KeyEntry, RawTransaction, ReadOptions } from '../../../client/index.js';
 import { entriesEnd } from './queue_rows.js';
 
@@ -34,33 +35,47 @@ export function singleKeyRange(key: Buffer): ReadRange {
 
 /**
  * Reads ranges as a consistent snapshot and returns them in request order. It is a read-only transaction,
- * which costs nothing extra if one response of one shard has everything.
+ * which costs nothing extra if one response of one shard has everything. `meter` counts the rows of ranges
+ * while they accumulate.
  * @throws SkerryError
  */
 export async function readSnapshot(
   source: Source,
   ranges: readonly ReadRange[],
   { consistency, ...options }: ReadOptions = {},
+  meter?: BufferMeter,
 ): Promise<readonly (readonly KeyEntry[])[]> {
   const { client } = source;
   const staleReader: Reader = {
     getEntries: (keys) => client.getEntries(keys, { ...options, consistency }),
     scan: (range) => client.scan({ ...range, ...options, consistency }),
   };
+  const read = async (reader: Reader): Promise<KeyEntry[][]> => {
+    let bytes = 0;
+    try {
+      return await readAll(reader, ranges, ({ key, value }) => {
+        bytes += key.length + value.length;
+        meter?.(key.length + value.length);
+      });
+    } finally {
+      meter?.(-bytes);
+    }
+  };
   const found =
     consistency === 'stale'
-      ? await readAll(staleReader, ranges)
-      : (await client.transaction((tx) => readAll(tx, ranges), { ...options, allowUnlockedRanges: true })).value;
+      ? await read(staleReader)
+      : (await client.transaction(read, { ...options, allowUnlockedRanges: true })).value;
   observeRevisions(source, found);
   return found;
 }
 
 type Reader = Pick<RawTransaction, 'getEntries' | 'scan'>;
+type OnRow = (row: KeyEntry) => void;
 
-async function readAll(reader: Reader, ranges: readonly ReadRange[]): Promise<KeyEntry[][]> {
+async function readAll(reader: Reader, ranges: readonly ReadRange[], onRow: OnRow): Promise<KeyEntry[][]> {
   const keys = ranges.flatMap((range) => findSingleKey(range) ?? []);
   const entries = keys.length === 0 ? [] : reader.getEntries(keys);
-  const scans = ranges.map((range) => (findSingleKey(range) === null ? scan(reader, range) : null));
+  const scans = ranges.map((range) => (findSingleKey(range) === null ? scan(reader, range, onRow) : null));
   const [points, ...scanned] = await Promise.all([entries, ...scans]);
   let at = 0;
   return scanned.map((rows) => {
@@ -79,10 +94,13 @@ function findSingleKey({ start, end }: ReadRange): Buffer | null {
   return isOne && end.compare(start, 0, start.length, 0, start.length) === 0 ? start : null;
 }
 
-async function scan(reader: Reader, { start, end, limit, reverse }: ReadRange): Promise<KeyEntry[]> {
+async function scan(reader: Reader, { start, end, limit, reverse }: ReadRange, onRow: OnRow): Promise<KeyEntry[]> {
   const last = end.length === 0 || end.compare(entriesEnd) > 0 ? entriesEnd : end;
   if (end.length === 0 || start.compare(last) >= 0) return [];
   const rows: KeyEntry[] = [];
-  for await (const row of reader.scan({ start, end: last, limit, reverse, pageSize: limit })) rows.push(row);
+  for await (const row of reader.scan({ start, end: last, limit, reverse, pageSize: limit })) {
+    rows.push(row);
+    onRow(row);
+  }
   return rows;
 }
