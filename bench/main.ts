@@ -44,6 +44,7 @@ const workloads: Readonly<Record<string, string>> = {
   bindings: 'a comparison of the two production RocksDB bindings',
   placement: 'placement decisions, without I/O',
   placement_scale: 'placement decisions with 1,000 stores and 1,000,000 shards',
+  store_peers: 'the CPU time of a put on 12 stores, by the number of peers of a store',
   'peer-frames': 'the cost of a frame between two hosts',
   handshake: "how long TLS handshakes block a store's event loop",
   snapshot: 'the transfer of a shard between two processes',
