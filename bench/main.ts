@@ -44,6 +44,8 @@ const workloads: Readonly<Record<string, string>> = {
   bindings: 'a comparison of the two production RocksDB bindings',
   placement: 'placement decisions, without I/O',
   placement_scale: 'placement decisions with 1,000 stores and 1,000,000 shards',
+  scheduling: 'the data that the planner copies when stores and zones come and go, and how it spreads load',
+  hot_range: 'the time until the load of one shard has spread over six stores',
   store_peers: 'the CPU time of a put on 12 stores, by the number of peers of a store',
   'peer-frames': 'the cost of a frame between two hosts',
   handshake: "how long TLS handshakes block a store's event loop",

@@ -226,6 +226,13 @@ export const hotShardShare = 0.05;
 export const hotStoreOpsMin = 2_000;
 /** The loads of two stores are balanced if they differ by at most this fraction of the mean. */
 export const hotTolerance = 0.2;
+/** Moving work must relieve the busier store by this fraction of it, which is more than loads fluctuate. */
+export const hotGainShareMin = 0.25;
+/**
+ * How many milliseconds a store must be overloaded before a shard is copied or split to relieve it. It
+ * outlasts a burst and the cooldown of a leader transfer, which is cheaper.
+ */
+export const overloadPatienceMs = 15_000;
 /**
  * The delay before a failed merge or split for load is retried, in milliseconds. Other splits are retried
  * after growingCooldownMs.
@@ -237,8 +244,26 @@ export const splitMergeRetryMs = 5 * 60_000;
  */
 export const scatterTolerance = 0.25;
 
-/** Maximum concurrent consistency checks in the cluster, and therefore on any one store. */
+/** The concurrent repairs to or from one live store, unless `limits.repairs_per_store` is set. */
+export const repairsPerStoreDefault = 24;
+/**
+ * Unless `limits.moves_in_cluster` is set, the concurrent moves are `perStore` times the stores, which keeps
+ * their snapshot rates in use. `max` bounds the operators that each tick drives.
+ */
+export const clusterMovesDefault = Object.freeze({ min: 64, perStore: 3, max: 1_024 });
+/**
+ * Unless `limits.repairs_per_store` is set, the copies that one store sends to replace a dead one. Further
+ * ones would only queue there, and take the place of those that an idle store could send.
+ */
+export const repairsPerSenderMax = 12;
+
+/** Maximum concurrent consistency checks on one store, and in the cluster, where each tick visits all. */
 export const scrubShardsInFlightMax = 2;
+export const scrubChecksInClusterMax = 1_024;
+/** The shards of a scrub from which the next checks are chosen, because some wait for a busy store. */
+export const scrubWindowShards = 4_096;
+/** How many of those are examined after a checksum arrives. A tick examines all. */
+export const scrubShardsPerReportMax = 16;
 /** Maximum queued requests for consistency checks. Above this limit, callers get ServerIsBusy. */
 export const scrubRequestsMax = 256;
 /** Maximum inconsistent shards recorded in the log. More than this indicates a different problem. */

@@ -312,6 +312,10 @@ export const expiryPauseMs = 20;
  * space.
  */
 export const indexEntriesPerTtl = 16;
+/** A split for load needs this many sampled requests. With fewer, chance would decide the key. */
+export const loadSplitSamplesMin = 32;
+/** Each half must get this share of the requests, so that a hot key is not split off again and again. */
+export const loadSplitShareMin = 0.15;
 /** Checksums that a store computes at once. Each one holds a view of the engine open. */
 export const checksumsInFlightMax = 4;
 /** Rows and bytes of one page of a checksum: less than a millisecond of the event loop. */

@@ -30,6 +30,10 @@ export class OperatorTable {
   readonly #growthCooldowns = new Map<number, number>();
   /** The same, only for shards whose split or merge has failed. */
   readonly #retryCooldowns = new Map<number, number>();
+  /** The shards whose last split for load failed: the delay, which doubles with each failure, and its end. */
+  readonly #loadSplitRetries = new Map<number, { readonly delayMs: number; readonly untilMs: number }>();
+  /** The existing shards that came from a split for load. */
+  readonly #splitForLoad = new Set<number>();
   /** The cooldown of a shard after a split or merge. */
   reshapeCooldownMs: number;
 
@@ -75,7 +79,9 @@ export class OperatorTable {
   remember(operator: Operator, endedAtMs: number): void {
     this.#finished.push(operator);
     if (this.#finished.length > operatorHistoryMax) this.#finished.shift();
-    if (operator.plan.source === 'scheduler') this.#startCooldown(operator, endedAtMs);
+    const loadSplit = operator.plan.steps.find((step) => step.kind === 'splitShard' && step.byLoad);
+    if (loadSplit?.kind === 'splitShard') this.#noteLoadSplit(operator, loadSplit.newShardId, endedAtMs);
+    else if (operator.plan.source === 'scheduler') this.#startCooldown(operator, endedAtMs);
     if (operator.plan.source === 'admin' && operator.state === 'success')
       this.#startManualCooldown(operator, endedAtMs);
     this.#startReshapeCooldown(operator, endedAtMs);
@@ -88,7 +94,12 @@ export class OperatorTable {
 
   /** Like moveBlocker(), for a move that only improves the balance. */
   balanceBlocker(shardId: number, nowMs: number): BlockingReason | null {
-    return this.#blocker(shardId, this.#manualReplicas, nowMs) ?? this.moveBlocker(shardId, nowMs);
+    return this.manualBlocker(shardId, nowMs) ?? this.moveBlocker(shardId, nowMs);
+  }
+
+  /** Like balanceBlocker(), but only an administrator's change has a cooldown. */
+  manualBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.#blocker(shardId, this.#manualReplicas, nowMs);
   }
 
   /** Returns why a scheduler may not transfer the shard's leadership now, or null if it may. */
@@ -109,6 +120,34 @@ export class OperatorTable {
   /** Like growthBlocker(), but only a failed split or merge has a cooldown. */
   retryBlocker(shardId: number, nowMs: number): BlockingReason | null {
     return this.#blocker(shardId, this.#retryCooldowns, nowMs);
+  }
+
+  /** Returns why the shard may not be split at a key that divides its load now, or null if it may. */
+  loadSplitBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    const untilMs = this.#loadSplitRetries.get(shardId)?.untilMs ?? -Infinity;
+    return this.growthBlocker(shardId, nowMs) ?? (untilMs > nowMs ? { kind: 'indivisible' } : null);
+  }
+
+  wasSplitForLoad(shardId: number): boolean {
+    return this.#splitForLoad.has(shardId);
+  }
+
+  shardRemoved(shardId: number): void {
+    this.#splitForLoad.delete(shardId);
+    this.#loadSplitRetries.delete(shardId);
+  }
+
+  #noteLoadSplit({ plan: { shardId }, state }: Operator, newShardId: number, nowMs: number): void {
+    if (state === 'success') {
+      this.#splitForLoad.add(shardId).add(newShardId);
+      this.#loadSplitRetries.delete(shardId);
+      return;
+    }
+    const delayMs = Math.min(
+      splitMergeRetryMs,
+      2 * (this.#loadSplitRetries.get(shardId)?.delayMs ?? growingCooldownMs),
+    );
+    this.#loadSplitRetries.set(shardId, { delayMs, untilMs: nowMs + delayMs });
   }
 
   #blocker(shardId: number, cooldowns: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
@@ -167,7 +206,8 @@ export class OperatorTable {
       return step.kind === 'splitShard' ? [plan.shardId, step.newShardId] : [];
     });
     for (const shardId of shardIds) {
-      this.#reshapeCooldowns.set(shardId, untilMs);
+      // A failure does not shorten the cooldown of an earlier split.
+      this.#reshapeCooldowns.set(shardId, Math.max(untilMs, this.#reshapeCooldowns.get(shardId) ?? untilMs));
       this.#growthCooldowns.delete(shardId);
       const growsAtMs = Math.min(untilMs, nowMs + growingCooldownMs);
       this.#growthCooldowns.set(shardId, growsAtMs);

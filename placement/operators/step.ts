@@ -32,6 +32,8 @@ export type Step =
       readonly kind: 'splitShard';
       /** An empty key splits the shard near its middle. */
       readonly splitKey: Buffer;
+      /** Makes an empty key split the shard where that divides its requests. */
+      readonly byLoad?: true;
       readonly newShardId: number;
       readonly newReplicaIds: readonly number[];
       /** The step is complete when the shard's version exceeds this one. */
@@ -126,7 +128,10 @@ const stepRules: { readonly [K in StepKind]: StepRules<K> } = {
     effect: ({ storeId }) => ({ leaderTo: storeId }),
   },
   splitShard: {
-    describe: ({ splitKey }) => (splitKey.length === 0 ? 'split near the middle' : 'split at the given key'),
+    describe: ({ splitKey, byLoad }) => {
+      if (splitKey.length > 0) return 'split at the given key';
+      return byLoad ? 'split where the load divides' : 'split near the middle';
+    },
     evaluate: splitShard,
     timeoutMs: stepTimeoutMsShort,
     assignIds: (step, nextId) =>
@@ -310,7 +315,10 @@ function splitShard(step: StepOf<'splitShard'>, shard: ShardRecord): StepState {
   if (shard.replicas.length !== step.newReplicaIds.length) return broken('the replicas of the shard changed');
   const { shardId, epoch } = shard;
   const into = { shardId: step.newShardId, replicaIds: [...step.newReplicaIds] };
-  return send({ $case: 'splitShard', value: { shardId, epoch, splitKey: step.splitKey, into } });
+  return send({
+    $case: 'splitShard',
+    value: { shardId, epoch, splitKey: step.splitKey, into, ...(step.byLoad && { byLoad: true }) },
+  });
 }
 
 /** A rollback is complete when the shard serves requests again and no delayed command can start the merge. */

@@ -28,12 +28,9 @@ export function shardUsage(view: ClusterView, shardId: number): number {
   return 1 + (view.status(shardId)?.approximateBytes ?? 0) / replicaBaseBytes;
 }
 
+/** Leaders cost CPU and no disk space, so their number is not weighted by capacity. */
 export function leaderCount({ leaders }: StoreLoad): number {
   return leaders;
-}
-
-export function leaderScore(load: StoreLoad): number {
-  return load.leaders / load.weight;
 }
 
 /** The stores that hold the shard, except one that is about to lose its replica. */
@@ -215,7 +212,7 @@ export function eligibleSuccessors(
   });
 }
 
-/** Chooses a successor for a leader that has to go: by the policy's ranks, then by lowest leader score. */
+/** Chooses a successor for a leader that has to go: by the policy's ranks, then by fewest leaders. */
 export function chooseSuccessor(
   view: ClusterView,
   shard: ShardRecord,
@@ -223,5 +220,5 @@ export function chooseSuccessor(
   loads: StoreLoads,
 ): StoreRecord | null {
   const successors = selectBestRanked(view.effectiveRules(shard), candidates(view, shard, fromStoreId, loads));
-  return findLowestScore(successors, leaderScore)?.store ?? null;
+  return findLowestScore(successors, leaderCount)?.store ?? null;
 }

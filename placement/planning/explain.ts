@@ -2,7 +2,6 @@ import type { PlanningContext } from './planning_context.js';
 import type { Blocked, CheckResult } from './checkers/check_result.js';
 import { checkers, leaderless } from './checkers/check_shard.js';
 import {
-  leaderScore,
   leaderCount,
   findLowestScore,
   findRejection,
@@ -14,7 +13,7 @@ import type { BlockingReason, Rejection } from './blocking_reason.js';
 import { explainPolicy } from './explain_policy.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
-import { successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
+import { meanLeaders, successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
 import { mayMoveBetween, moveBlocker, pairBlocker, locationRejection } from './schedulers/balance_replicas.js';
 import { evictionReason } from './schedulers/evict_leaders.js';
 import { fairShare } from './schedulers/scheduler.js';
@@ -69,9 +68,8 @@ function toDecision(context: ExplainContext, by: string, result: CheckResult): D
   if (result.kind === 'healthy') return { by, wants: '', blocker: null };
   if (result.kind !== 'plan')
     return { by, wants: `${result.desired.kind}: ${result.desired.reason}`, blocker: result.blocker };
-  const { loads, limits } = context.planning;
   const wants = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
-  return { by, wants, blocker: checkLimitReached(result.plan, loads, limits, context.planning.operators) };
+  return { by, wants, blocker: checkLimitReached(result.plan, context.planning) };
 }
 
 function explainReplicas({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
@@ -107,10 +105,10 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   const { view, loads } = planning;
   const source = loads.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (source === undefined) return { by, wants: '', blocker: { kind: 'noLeader' } };
-  const successor = findLowestScore(eligibleSuccessors(planning, shard, source.store.storeId), leaderScore);
+  const successor = findLowestScore(eligibleSuccessors(planning, shard, source.store.storeId), leaderCount);
   if (successor === null) return { by, wants: '', blocker: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  const blocker = successorBlocker(planning, shard, source, successor, fairShare(stores, leaderCount));
+  const blocker = successorBlocker(planning, shard, source, successor, meanLeaders(stores));
   const wants = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
   return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
 }
@@ -149,11 +147,11 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
     blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b, use)),
   });
   const leading = up.filter((l) => l.acceptsLeaders);
-  const fair = fairShare(leading, leaderCount);
+  const fair = meanLeaders(leading);
   decisions.push({
     by: 'balance-leaders',
-    wants: `${plural(load.leaders, 'leader')}, target ${(fair * load.weight).toFixed(1)}`,
-    blocker: balance ?? against(load, leading, leaderScore, (a, b) => leaderPairBlocker(planning, a, b, fair)),
+    wants: `${plural(load.leaders, 'leader')}, target ${fair.toFixed(1)}`,
+    blocker: balance ?? against(load, leading, leaderCount, (a, b) => leaderPairBlocker(planning, a, b, fair)),
   });
   return decisions;
 }

@@ -251,7 +251,7 @@ function* chooseFirstLeaders(placed: readonly (readonly Bin[])[], rules: Placeme
     for (const [i, chosen] of successors.entries()) {
       const from = must(leaders[i], 'a first leader');
       const to = smallestShare(chosen);
-      if ((to.leaders + 1) / to.load.weight > (from.leaders - 1) / from.load.weight) continue;
+      if (to.leaders + 1 > from.leaders - 1) continue;
       from.leaders--;
       to.leaders++;
       leaders[i] = to;
@@ -265,7 +265,7 @@ function* chooseFirstLeaders(placed: readonly (readonly Bin[])[], rules: Placeme
 function smallestShare(chosen: readonly Bin[]): Bin {
   let smallest = must(chosen[0], 'a replica');
   for (const bin of chosen) {
-    const share = bin.leaders / bin.load.weight - smallest.leaders / smallest.load.weight;
+    const share = bin.leaders - smallest.leaders;
     if (share < 0 || (share === 0 && bin.load.leaders < smallest.load.leaders)) smallest = bin;
   }
   return smallest;

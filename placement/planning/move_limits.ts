@@ -1,7 +1,8 @@
 import type { BlockingReason } from './blocking_reason.js';
 import type { MoveLimits } from './planning_settings.js';
 import { computePlanEffect, isMerge, type OperatorPlan, type PlanEffect } from '../operators/operator.js';
-import type { OperatorTable } from '../operators/operator_table.js';
+import { clusterMovesDefault, repairsPerSenderMax, repairsPerStoreDefault } from '../limits.js';
+import type { PlanningContext } from './planning_context.js';
 import type { StoreLoads } from '../view/store_loads.js';
 
 /** Returns the limit that a plan would exceed, or null if it may start. Admin requests are not limited. */
@@ -29,21 +30,28 @@ function storeMovesReached(
 ): BlockingReason | null {
   const isRepair = plan.source === 'checker' && !isMerge(plan);
   const name = isRepair ? 'repairsPerStore' : 'movesPerStore';
+  const max = limits[name] || repairsPerStoreDefault;
   for (const storeId of adds) {
-    if ((loads.get(storeId)?.incoming ?? 0) >= limits[name]) return limitBlocker(name, storeId, limits);
+    if ((loads.get(storeId)?.incoming ?? 0) >= max) return { kind: 'limit', limit: name, storeId, max };
   }
+  if (replacesDeadReplica(plan, loads, limits)) return null;
   for (const storeId of removes) {
-    if ((loads.get(storeId)?.outgoing ?? 0) >= limits[name]) return limitBlocker(name, storeId, limits);
+    if ((loads.get(storeId)?.outgoing ?? 0) >= max) return { kind: 'limit', limit: name, storeId, max };
   }
   return null;
 }
 
-/** Like limitReached(), but also applies the limit on merges. It is used for the plans of checkers. */
+/** A dead store sends nothing, so by default its repairs count against the stores that send the copies. */
+function replacesDeadReplica(plan: OperatorPlan, loads: StoreLoads, limits: MoveLimits): boolean {
+  if (limits.repairsPerStore !== 0 || plan.source !== 'checker' || isMerge(plan)) return false;
+  const { adds, removes } = computePlanEffect(plan);
+  return adds.length > 0 && removes.some((storeId) => loads.get(storeId)?.isDown === true);
+}
+
+/** Like limitReached(), but also applies the limits on merges and senders, for the plans of checkers. */
 export function checkLimitReached(
   plan: OperatorPlan,
-  loads: StoreLoads,
-  limits: MoveLimits,
-  operators: Pick<OperatorTable, 'running'>,
+  { view, loads, limits, operators }: Pick<PlanningContext, 'view' | 'loads' | 'limits' | 'operators'>,
 ): BlockingReason | null {
   if (plan.source !== 'admin' && isMerge(plan)) {
     let merging = 0;
@@ -51,12 +59,17 @@ export function checkLimitReached(
       if (operator.plan.source !== 'admin' && isMerge(operator.plan)) merging++;
     if (merging >= limits.mergesInCluster) return limitBlocker('mergesInCluster', 0, limits);
   }
+  const storeId = view.findLeader(plan.shardId)?.leaderStoreId ?? 0;
+  if ((loads.get(storeId)?.sending ?? 0) >= repairsPerSenderMax && replacesDeadReplica(plan, loads, limits))
+    return { kind: 'limit', limit: 'repairsPerStore', storeId, max: repairsPerSenderMax };
   return limitReached(plan, loads, limits);
 }
 
 /** Returns the cluster-wide limit on replica moves if it is reached, and otherwise null. */
 export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
-  return totalIncoming(loads) >= limits.movesInCluster ? limitBlocker('movesInCluster', 0, limits) : null;
+  const scaled = Math.max(clusterMovesDefault.min, clusterMovesDefault.perStore * loads.size);
+  const max = limits.movesInCluster || Math.min(clusterMovesDefault.max, scaled);
+  return totalIncoming(loads) >= max ? { kind: 'limit', limit: 'movesInCluster', storeId: 0, max } : null;
 }
 
 /** Returns the cluster-wide limit on leader transfers if it is reached, and otherwise null. */

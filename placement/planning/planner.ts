@@ -102,6 +102,7 @@ export class Planner {
     this.#toCheck.delete(shardId);
     this.#waiting.delete(shardId);
     this.blocked.delete(shardId);
+    this.table.shardRemoved(shardId);
   }
 
   /** Drives operators, then checks shards, up to the per-tick limits. */
@@ -148,7 +149,8 @@ export class Planner {
     return checkWork(result, loads.size);
   }
 
-  #act(shardId: number, result: CheckResult, { view, loads }: PlanningContext): void {
+  #act(shardId: number, result: CheckResult, context: PlanningContext): void {
+    const { view, loads } = context;
     if (result.kind === 'blocked') {
       this.blocked.set(shardId, result);
       return;
@@ -156,7 +158,7 @@ export class Planner {
     this.blocked.delete(shardId);
     if (result.kind !== 'plan') return;
     const { kind, reason } = result.plan;
-    const blocker = checkLimitReached(result.plan, loads, this.#options.limits, this.table);
+    const blocker = checkLimitReached(result.plan, context);
     // A throttled merge is not a health issue. The patrol checks the shard again later.
     if (blocker !== null && isMerge(result.plan)) return;
     if (blocker !== null) {

@@ -7,6 +7,7 @@ import { machineName } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
 import { hasLabels, labelsText, locationPath, type PlacementRules, spreadLevels } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
+import { computeWorkLevels, type WorkLevels } from './work_levels.js';
 
 /** The input of checkers and schedulers. It is valid for one tick of checks or one round of a scheduler. */
 export class PlanningContext {
@@ -19,6 +20,7 @@ export class PlanningContext {
   readonly loads: Map<number, StoreLoad>;
   /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
+  #workLevels: WorkLevels | undefined;
   #openStores: number | undefined;
   readonly #values = new Map<string, number>();
   readonly #machineCounts = new Map<string, number>();
@@ -36,6 +38,10 @@ export class PlanningContext {
     this.isPaused = isPaused;
     this.loads = storeLoads(view, operators);
     this.cursors = cursors;
+  }
+
+  get workLevels(): WorkLevels {
+    return (this.#workLevels ??= computeWorkLevels(this.loads, this.sizes));
   }
 
   /**

@@ -7,8 +7,14 @@ const amount = z.int().min(0);
 /** Limits on concurrent changes. Repairs have a higher limit than balancing. */
 export const moveLimits = z.object({
   movesPerStore: count.default(12).describe('maximum concurrent balancing moves to or from one store'),
-  repairsPerStore: count.default(24).describe('maximum concurrent repair and drain moves to or from one store'),
-  movesInCluster: count.default(64).describe('maximum concurrent replica moves in the cluster'),
+  repairsPerStore: amount
+    .default(0)
+    .describe(
+      'maximum concurrent repair and drain moves to or from one store; 0 means 24 for a live store, and no limit for a dead one',
+    ),
+  movesInCluster: amount
+    .default(0)
+    .describe('maximum concurrent replica moves in the cluster; 0 means 3 per store, from 64 to 1,024'),
   transfersPerStore: count.default(16).describe('maximum concurrent leader transfers to one store'),
   transfersInCluster: count.default(64).describe('maximum concurrent leader transfers in the cluster'),
   mergesInCluster: amount.default(8).describe('maximum concurrent merges of small shards; 0 disables automatic merges'),
@@ -34,9 +40,7 @@ export const shardSizes = z.object({
   perStore: amount
     .default(4)
     .describe('shards per store into which a growing ordered keyspace is split early; 0 disables early splits'),
-  restMs: amount
-    .default(60 * 60_000)
-    .describe('cooldown in milliseconds before a split or merged shard is merged, or is split because of its load'),
+  restMs: amount.default(60 * 60_000).describe('cooldown in milliseconds before a split or merged shard is merged'),
 });
 export type ShardSizes = Readonly<z.output<typeof shardSizes>>;
 export const shardSizesDefault: ShardSizes = shardSizes.parse({});
@@ -51,7 +55,7 @@ export interface PlanningSettings {
 /** Early splits stop at this many shards per keyspace, regardless of the number of stores. */
 export const growingShardsMax = 32;
 /**
- * The cooldown before an early split for load, in milliseconds. It gives the halves of the previous split
+ * The cooldown before a split for load, in milliseconds. It gives the halves of the previous split
  * time to measure their load. A split by size waits this long after a failure, and below freshSizesVersion.
  */
 export const growingCooldownMs = 10_000;

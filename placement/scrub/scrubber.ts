@@ -3,17 +3,20 @@ import type { TypedError } from '../../src/model/wire_errors.js';
 import type { ReplicaChecksum, StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import {
+  scrubChecksInClusterMax,
   scrubReplyMs,
   scrubRequestsMax,
   scrubShardsInFlightMax,
+  scrubShardsPerReportMax,
   scrubSlowdownFactor,
   scrubStartMs,
+  scrubWindowShards,
 } from '../limits.js';
 import { type CheckedReplica, differenceLine, compareChecksums, type ScrubVerdict } from './verdict.js';
 
 /**
  * The scrubber checks that the replicas of a shard are consistent. It checks all shards on a schedule, and
- * single shards on request.
+ * single shards on request. Each store takes part in a few checks at a time, so a larger cluster runs more.
  *
  *     waiting ─▶ VerifyShard to the leader ─▶ ChecksumCommand through the shard's log
  *        ▲            │ rejected                    ─▶ a checksum from each replica
@@ -63,8 +66,10 @@ interface RunningCheck {
 
 /** A scrub of all shards. */
 interface ScrubRound {
-  readonly shardIds: readonly number[];
-  next: number;
+  /** The shards that have not entered the window yet, or null if there are none. */
+  rest: Iterator<{ readonly shardId: number }> | null;
+  /** The shards that are checked next, as soon as their stores are free. */
+  readonly window: Set<number>;
   readonly counts: Counts;
 }
 
@@ -77,7 +82,9 @@ export class Scrubber {
   readonly inconsistent = new Map<number, ScrubVerdict>();
   readonly counts: Counts = { ...noCounts };
   readonly #options: ScrubberOptions;
-  readonly #requests: ScrubCheck[] = [];
+  readonly #requests = new Set<ScrubCheck>();
+  /** The number of running checks on each store. */
+  readonly #checksOn = new Map<number, number>();
   readonly #running = new Set<RunningCheck>();
   #round: ScrubRound | null = null;
 
@@ -93,21 +100,20 @@ export class Scrubber {
 
   /** Requests a check of one shard. Returns null if too many requests are queued. */
   request(shardId: number): ScrubCheck | null {
-    if (this.#requests.length >= scrubRequestsMax) return null;
+    if (this.#requests.size >= scrubRequestsMax) return null;
     const check = { shardId, verdict: null };
-    this.#requests.push(check);
-    this.#startWaiting();
+    this.#requests.add(check);
+    this.#startWaiting(0);
     return check;
   }
 
   /** Starts a scrub of all shards, unless one is already running. */
   startRound(): void {
     if (this.#round !== null) return;
-    const shardIds = [...this.#options.view.state.shards.all()].map((shard) => shard.shardId).sort((a, b) => a - b);
-    // A round ends when its last check finishes, so a round without checks would never end.
-    if (shardIds.length === 0) return;
-    this.#round = { shardIds, next: 0, counts: { ...noCounts } };
-    this.#options.logger.info({ shards: shardIds.length }, 'comparing the replicas of all shards');
+    const { shards } = this.#options.view.state;
+    if (shards.size === 0) return;
+    this.#round = { rest: shards.all(), window: new Set(), counts: { ...noCounts } };
+    this.#options.logger.info({ shards: shards.size }, 'comparing the replicas of all shards');
     this.#startWaiting();
   }
 
@@ -119,7 +125,7 @@ export class Scrubber {
       if (member !== undefined) member.report = report;
       this.#finishIfComplete(running);
     }
-    this.#startWaiting();
+    this.#startWaiting(scrubShardsPerReportMax);
   }
 
   /** Handles a rejection by the leader's store. A later tick resends the command to the current leader. */
@@ -145,25 +151,53 @@ export class Scrubber {
     this.#startWaiting();
   }
 
-  #startWaiting(): void {
-    while (this.#running.size < scrubShardsInFlightMax) {
-      const check = this.#requests.shift() ?? this.#nextInRound();
-      if (check === null) return;
-      const requestUntilMs = this.#options.view.nowMs + scrubStartMs;
-      const lastRejection = 'no leader of the shard can be reached';
-      const times = { requestUntilMs, untilMs: requestUntilMs };
-      const running: RunningCheck = { check, sent: false, checkId: 0, members: [], ...times, lastRejection };
-      this.#running.add(running);
-      this.#send(running);
+  /** Starts the checks whose stores are free. It examines all requests, and `count` shards of the round. */
+  #startWaiting(count = scrubWindowShards): void {
+    /** The stores that a request waits for. The round must not keep them busy. */
+    const reserved = new Set<number>();
+    const listStores = (shardId: number): number[] =>
+      this.#options.view.state.shards.get(shardId)?.replicas.map(({ storeId }) => storeId) ?? [];
+    const mayStart = (shardId: number): boolean =>
+      this.#running.size < scrubChecksInClusterMax &&
+      listStores(shardId).every((id) => !reserved.has(id) && (this.#checksOn.get(id) ?? 0) < scrubShardsInFlightMax);
+    for (const check of this.#requests) {
+      if (mayStart(check.shardId)) {
+        this.#requests.delete(check);
+        this.#start(check);
+      } else {
+        for (const storeId of listStores(check.shardId)) reserved.add(storeId);
+      }
     }
+    const round = this.#round;
+    if (round === null) return;
+    while (round.rest !== null && round.window.size < scrubWindowShards) {
+      const next = round.rest.next();
+      if (next.done === true) round.rest = null;
+      else round.window.add(next.value.shardId);
+    }
+    let left = Math.min(count, round.window.size);
+    for (const shardId of round.window) {
+      if (left-- === 0) break;
+      round.window.delete(shardId);
+      if (mayStart(shardId)) this.#start({ shardId, verdict: null });
+      else round.window.add(shardId);
+    }
+    if (round.rest !== null || round.window.size > 0 || this.#running.size > 0) return;
+    this.#round = null;
+    this.#options.logger.info(round.counts, 'the replicas of all shards were compared');
   }
 
-  #nextInRound(): ScrubCheck | null {
-    const round = this.#round;
-    const shardId = round?.shardIds[round.next];
-    if (round === null || shardId === undefined) return null;
-    round.next++;
-    return { shardId, verdict: null };
+  #start(check: ScrubCheck): void {
+    const requestUntilMs = this.#options.view.nowMs + scrubStartMs;
+    const lastRejection = 'no leader of the shard can be reached';
+    const times = { requestUntilMs, untilMs: requestUntilMs };
+    const running: RunningCheck = { check, sent: false, checkId: 0, members: [], ...times, lastRejection };
+    this.#running.add(running);
+    this.#send(running);
+  }
+
+  #countOnStores({ members }: RunningCheck, by: 1 | -1): void {
+    for (const { storeId } of members) this.#checksOn.set(storeId, (this.#checksOn.get(storeId) ?? 0) + by);
   }
 
   /** Starts a check of the shard's current replicas. A replica that is added later is not included. */
@@ -171,7 +205,9 @@ export class Scrubber {
     const { view, send, newCheckId, bytesPerSecond } = this.#options;
     const { shardId } = running.check;
     const replicas = view.state.shards.get(shardId)?.replicas ?? [];
+    this.#countOnStores(running, -1);
     running.members = replicas.map(({ replicaId, storeId }) => ({ replicaId, storeId, report: null }));
+    this.#countOnStores(running, 1);
     if (replicas.length < 2) {
       running.lastRejection = 'there is no other replica to compare it with';
       this.#finish(running);
@@ -206,6 +242,7 @@ export class Scrubber {
   #finish(running: RunningCheck): void {
     const { check, members, sent, lastRejection } = running;
     this.#running.delete(running);
+    this.#countOnStores(running, -1);
     const now = new Set(this.#options.view.state.shards.get(check.shardId)?.replicas.map((r) => r.replicaId));
     const late = sent ? 'its checksum did not arrive in time' : lastRejection;
     const replicas = members
@@ -233,16 +270,7 @@ export class Scrubber {
     } else if (replicas.length > 1) {
       logger.warn({ shardId, replicas }, 'not all replicas of a shard could be compared');
     }
-    this.#countInRound(verdict);
-  }
-
-  #countInRound({ outcome }: ScrubVerdict): void {
-    if (this.#round === null) return;
     // A manual check during the round is counted too, because its shard was compared.
-    this.#round.counts[outcome]++;
-    if (this.#round.next < this.#round.shardIds.length || this.#running.size > 0) return;
-    const { counts } = this.#round;
-    this.#round = null;
-    this.#options.logger.info(counts, 'the replicas of all shards were compared');
+    if (this.#round !== null) this.#round.counts[outcome]++;
   }
 }

@@ -232,6 +232,8 @@ export class ClusterView {
     const { approximateBytes, approximateKeys } = report.sizeKnown ? report : (former ?? report);
     const { version } = reported.epoch;
     const sizeKnown = report.sizeKnown || (former?.sizeKnown === true && former.version === version);
+    // A load from before a split or merge belongs to another range of keys.
+    if (former?.version !== version) this.#heldLoads.delete(reported.shardId);
     const { readsPerS, writesPerS } = this.#loadWithHeld(reported.shardId, report);
     this.#statuses.set(reported.shardId, {
       progress,
@@ -311,6 +313,11 @@ export class ClusterView {
   /** Returns the total size and load of the shards on a store. */
   storeUsage(storeId: number): Usage {
     return this.#use.on(storeId);
+  }
+
+  /** The shards whose load on the store is worth balancing. */
+  busyShardsOn(storeId: number): ReadonlySet<number> {
+    return this.#use.busyOn(storeId);
   }
 
   /** Operations per second that the shard's leader serves. */

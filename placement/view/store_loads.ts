@@ -20,8 +20,12 @@ export interface StoreLoad {
   /** Replica moves in flight to the store, and from it. */
   incoming: number;
   outgoing: number;
+  /** Replica moves in flight whose data it sends, as the shard's leader. */
+  sending: number;
   /** Leader transfers in flight, to the store or from it. */
   transfers: number;
+  /** True if its replicas are being rebuilt elsewhere. */
+  readonly isDown: boolean;
   readonly acceptsReplicas: boolean;
   readonly acceptsLeaders: boolean;
 }
@@ -50,7 +54,9 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
       work: view.storeUsage(store.storeId).work,
       incoming: 0,
       outgoing: 0,
+      sending: 0,
       transfers: 0,
+      isDown: view.isDown(store.storeId),
       acceptsReplicas: view.acceptsReplicas(store),
       acceptsLeaders: view.acceptsLeaders(store),
     });
@@ -82,12 +88,13 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
       load.replicas += by;
       load.bytes += by * bytes;
       load.spareBytes -= by * bytes;
+      load.work += by * (view.status(shardId)?.writesPerS ?? 0);
     }
   };
   count(effect.adds, 'incoming', 1);
   count(effect.removes, 'outgoing', -1);
-  if (effect.leaderTo === 0) return;
   const from = loads.get(view.findLeader(shardId)?.leaderStoreId ?? 0);
+  if (from !== undefined) from.sending += effect.adds.length;
   const to = loads.get(effect.leaderTo);
   if (to === undefined) return;
   to.transfers++;

@@ -1,8 +1,9 @@
 import { Prng } from '../../src/base/prng.js';
 import { zeroCounts } from '../../src/model/request_counts.js';
 import type { RequestCounts, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
+import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { contendedKeysMax, keySamplesMin, keySamplesPerInterval } from './limits.js';
+import { contendedKeysMax, keySamplesMin, keySamplesPerInterval, sampledIntervalsKept } from './limits.js';
 
 /** The shard fields that key sampling uses. */
 export type MeasuredShard = Pick<ShardStateMachine, 'shardId' | 'shard' | 'shardKeys'>;
@@ -30,6 +31,9 @@ export class KeySampler {
   #skip = 0;
   #samples = 0;
   #estimatedKeys = 0;
+  /** The sampled engine keys in the order of their requests, of this interval and of the earlier ones. */
+  #sampled: string[] = [];
+  #earlier: string[][] = [];
 
   /** `rows` may cover only the first keys. */
   read(machine: MeasuredShard, engineKeys: readonly Buffer[], rows: readonly (Buffer | null)[]): void {
@@ -55,6 +59,17 @@ export class KeySampler {
     this.#skip -= accesses;
   }
 
+  /** Samples the start of a scan. It counts for splits, but is not a request for that key. */
+  scan({ shardKeys }: MeasuredShard, range: Parameters<ShardKeys['scanRange']>[0]): void {
+    if (this.#skip === 0) this.#advance(shardKeys.scanRange(range).start.toString('latin1'));
+    this.#skip--;
+  }
+
+  /** The sampled engine keys of the last intervals, oldest first, as latin1 strings. */
+  recentSamples(): readonly (readonly string[])[] {
+    return [...this.#earlier, this.#sampled];
+  }
+
   /** Returns the counts to which a lock wait or conflict is added, or null if too many keys are tracked. */
   contended(machine: MeasuredShard, engineKey: Buffer): RequestCounts | null {
     const name = engineKey.toString('latin1');
@@ -75,6 +90,8 @@ export class KeySampler {
     this.#period = Math.max(1, Math.ceil(this.#estimatedKeys / keySamplesPerInterval));
     this.#skip = Math.min(this.#skip, 2 * (this.#period - 1));
     this.#keys = new Map();
+    this.#earlier = [...this.#earlier, this.#sampled].slice(-sampledIntervalsKept);
+    this.#sampled = [];
     this.#samples = 0;
     this.#estimatedKeys = 0;
     return found;
@@ -82,12 +99,18 @@ export class KeySampler {
 
   /** Samples the key at the current position, and chooses the next position. */
   #sample(machine: MeasuredShard, engineKeys: readonly Buffer[]): RequestCounts {
-    const tracked = this.#track(machine, engineKeys[this.#skip % engineKeys.length]?.toString('latin1') ?? '');
+    const name = engineKeys[this.#skip % engineKeys.length]?.toString('latin1') ?? '';
+    const tracked = this.#track(machine, name);
     tracked.samples++;
+    this.#advance(name);
+    return tracked.counts;
+  }
+
+  #advance(name: string): void {
+    this.#sampled.push(name);
     this.#estimatedKeys += this.#period;
     if (++this.#samples % keySamplesPerInterval === 0) this.#period *= 2;
     this.#skip += this.#period === 1 ? 1 : this.#prng.int(1, 2 * this.#period - 1);
-    return tracked.counts;
   }
 
   #track(machine: MeasuredShard, name: string): TrackedKey {

@@ -14,6 +14,8 @@ export const slowRequestLogMs = 5_000;
 
 /** The keys that are sampled per interval at a steady load. After this many, the sampling rate halves. */
 export const keySamplesPerInterval = 1_024;
+/** The intervals whose sampled keys are kept, to find the key at which a busy shard is split. */
+export const sampledIntervalsKept = 2;
 /** A key that was sampled less often in an interval is indistinguishable from evenly spread load. */
 export const keySamplesMin = 3;
 /** Above this many keys in an interval, the lock waits and conflicts of further keys are not attributed. */

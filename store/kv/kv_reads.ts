@@ -155,6 +155,7 @@ export class KvReads {
   scan(call: KvCall, scan: ScanOp): void {
     this.#context.counters.scans++;
     const { op, machine } = call;
+    this.#context.meter.keys.scan(machine, scan);
     const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
       machine.phase === 'normal' &&

@@ -38,6 +38,8 @@ import type { StaleReplicas } from '../replicas/stale_replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { MiddleKeyFinder } from '../shard/middle_key.js';
+import type { KeySampler } from '../activity/key_sampler.js';
+import { findLoadSplitKey } from '../shard/load_split_key.js';
 import { isSplitKey, splitShard } from '../shard/split_shard.js';
 import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
 import { clockAgreementMs } from '../clock/limits.js';
@@ -50,6 +52,7 @@ interface CommandHelpers {
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
   readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace'>;
+  readonly keySampler: Pick<KeySampler, 'recentSamples'>;
   /** Receives the parts of the response to SurveyReplicas. */
   readonly surveyed: (parts: readonly ReplicaSurvey[]) => void;
 }
@@ -120,13 +123,18 @@ export class CommandExecutor {
     }
   }
 
-  async #splitShard(leader: LeaderReplica, { shardId, epoch, splitKey, into }: SplitShard): Promise<TypedError | null> {
+  async #splitShard(leader: LeaderReplica, request: SplitShard): Promise<TypedError | null> {
+    const { shardId, epoch, splitKey, into, byLoad } = request;
     const { machine } = leader;
     const { shard } = machine;
     if (!sameEpoch(shard.epoch, epoch)) return epochNotMatch([shard]);
-    let key;
+    let key: Buffer | null = splitKey.length > 0 ? Buffer.from(splitKey) : null;
+    if (byLoad === true) {
+      key ??= findLoadSplitKey(shard, this.#helpers.keySampler.recentSamples());
+      if (key === null) return failedPrecondition('LOAD_NOT_DIVISIBLE', `no key divides the load of shard ${shardId}`);
+    }
     try {
-      key = splitKey.length > 0 ? Buffer.from(splitKey) : await this.#middleKeys.find(shard);
+      key ??= await this.#middleKeys.find(shard);
     } catch (error) {
       return this.#unreadable(machine, error);
     }

@@ -9,6 +9,12 @@ const loadCheckMs = 500;
 /** The absolute (operations per second) and relative change in load that triggers a new report. */
 const loadChangeMin = 1;
 const loadChangeRatio = 0.25;
+/**
+ * Placement balances busy shards, so it needs their load more precisely. A smaller change of a load of at
+ * least `busyPerS` is reported too, but at most once per `loadMemoryMs`.
+ */
+const busyPerS = 200;
+const busyChangeRatio = 0.03;
 /** Operations per second below which a shard is reported as idle. */
 const idlePerS = 0.5;
 /** A shard without any operation for this many milliseconds is idle, whatever its average still is. */
@@ -25,6 +31,10 @@ interface LoadSample extends ShardLoad {
   activeAtMs: number;
   /** The last reported sum of reads and writes per second. */
   reportedPerS: number;
+  reportedAtMs: number;
+  /** The version of the shard's epoch, and when the measurement of that range of keys began. */
+  version: number;
+  sinceMs: number;
 }
 
 const noLoad: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
@@ -41,8 +51,11 @@ export class ShardLoads {
     this.#runtime = runtime;
   }
 
-  /** Reads one shard's counters. */
-  sample({ shardId, readCount, writeCount }: Pick<ShardStateMachine, 'shardId' | 'readCount' | 'writeCount'>): void {
+  /** Reads one shard's counters. `version` is that of its epoch. */
+  sample(
+    { shardId, readCount, writeCount }: Pick<ShardStateMachine, 'shardId' | 'readCount' | 'writeCount'>,
+    version = 0,
+  ): void {
     const nowMs = this.#runtime.nowMs();
     const previous = this.#samples.get(shardId);
     if (previous === undefined) {
@@ -54,14 +67,24 @@ export class ShardLoads {
         activeAtMs: nowMs,
         ...noLoad,
         reportedPerS: 0,
+        reportedAtMs: nowMs,
+        version,
+        sinceMs: nowMs,
       };
       if (readCount + writeCount > 0) this.#samples.set(shardId, fresh);
+      return;
+    }
+    if (version !== previous.version) {
+      // The counters include requests from before a split or merge. The next sample replaces the average.
+      Object.assign(previous, { reads: readCount, writes: writeCount, atMs: nowMs, version, sinceMs: nowMs });
       return;
     }
     const elapsedMs = nowMs - previous.atMs;
     if (elapsedMs < loadCheckMs) return;
     if (readCount !== previous.reads || writeCount !== previous.writes) previous.activeAtMs = nowMs;
-    const weight = nowMs - previous.activeAtMs >= idleAfterMs ? 1 : 1 - Math.exp(-elapsedMs / loadMemoryMs);
+    // The division keeps a young average from being biased towards its initial value.
+    const decay = (ms: number): number => 1 - Math.exp(-ms / loadMemoryMs);
+    const weight = nowMs - previous.activeAtMs >= idleAfterMs ? 1 : decay(elapsedMs) / decay(nowMs - previous.sinceMs);
     previous.readsPerS += weight * (((readCount - previous.reads) * 1000) / elapsedMs - previous.readsPerS);
     previous.writesPerS += weight * (((writeCount - previous.writes) * 1000) / elapsedMs - previous.writesPerS);
     previous.reads = readCount;
@@ -75,9 +98,10 @@ export class ShardLoads {
     if (previous === undefined) return false;
     const perS = previous.readsPerS + previous.writesPerS;
     if (perS < idlePerS) return previous.reportedPerS >= idlePerS;
+    const isPrecise = perS >= busyPerS && previous.atMs - previous.reportedAtMs >= loadMemoryMs;
+    const ratio = isPrecise ? busyChangeRatio : loadChangeRatio;
     return (
-      Math.abs(perS - previous.reportedPerS) >
-      Math.max(loadChangeMin, loadChangeRatio * Math.max(perS, previous.reportedPerS))
+      Math.abs(perS - previous.reportedPerS) > Math.max(loadChangeMin, ratio * Math.max(perS, previous.reportedPerS))
     );
   }
 
@@ -87,6 +111,7 @@ export class ShardLoads {
     if (previous === undefined) return noLoad;
     const { readsPerS, writesPerS } = previous;
     previous.reportedPerS = readsPerS + writesPerS;
+    previous.reportedAtMs = previous.atMs;
     return previous.reportedPerS < idlePerS ? noLoad : { readsPerS, writesPerS };
   }
 

@@ -133,7 +133,7 @@ export class ShardReports {
       const { shardId } = next.value;
       const group = this.#replicas.group(shardId);
       if (group?.isLeader() !== true) continue;
-      this.#loads.sample(next.value);
+      this.#loads.sample(next.value, getEpoch(next.value.shard).version);
       const needsReport =
         this.#loads.hasChanged(shardId) ||
         this.#reported.get(shardId)?.print !== fingerprint(this.#report(next.value, group));

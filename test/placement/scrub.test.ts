@@ -149,6 +149,28 @@ t.test('a round checks every shard, a few at a time, and manual requests have pr
   t.equal(sent.length, scrubShardsInFlightMax, 'and another one, once it is over');
 });
 
+t.test('a larger cluster checks more shards at a time, but no more on one store', async (t) => {
+  const shards = Array.from({ length: 40 }, (_, at): ShardSpec => {
+    const first = 1 + 3 * Math.floor(at / 10);
+    return { replicas: { [first]: 'v', [first + 1]: 'v', [first + 2]: 'v' } };
+  });
+  const { scrubber, sent, answer, passMs } = stage(
+    shards,
+    fixedView({ stores: Array.from({ length: 12 }, () => ({})), shards }),
+  );
+  scrubber.startRound();
+  t.strictSame(
+    sent.map(({ storeId }) => storeId),
+    [1, 1, 4, 4, 7, 7, 10, 10],
+  );
+  while (sent.length > 0) {
+    answer(() => 7);
+    passMs(250);
+    t.ok(scrubber.checksRunning <= 4 * scrubShardsInFlightMax);
+  }
+  t.strictSame(scrubber.counts, { consistent: 40, inconsistent: 0, unchecked: 0 });
+});
+
 t.test('a round without shards, or whose shards disappear, does not block the next round', async (t) => {
   const { scrubber, sent, answer, state } = stage(Array.from({ length: 7 }, () => three));
   const shards = [...state.shards.all()];

@@ -4,7 +4,13 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { Prng } from '../../../src/base/prng.js';
 import type { Label, Replica, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
 import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
-import { type ChangeReplicas, type StoreCommand, StoreReport } from '../../../src/net/gen/skerry/v1/placement.js';
+import {
+  type ChangeReplicas,
+  type MergeShard,
+  type SplitShard,
+  type StoreCommand,
+  StoreReport,
+} from '../../../src/net/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { placeInitially } from '../../../placement/planning/initial_placement.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
@@ -19,6 +25,9 @@ import { Planner } from '../../../placement/planning/planner.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
+import { failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
+import { type Copy, advanceCopies } from './sim_copies.js';
+import { fromKey, SimTraffic, toKey } from './sim_traffic.js';
 
 /** A simulated store, which has no data. */
 export interface SimStore {
@@ -34,6 +43,8 @@ export interface ShardProfile {
   readonly bytes?: (at: number) => number;
   readonly readsPerS?: (at: number) => number;
   readonly writesPerS?: (at: number) => number;
+  /** An ordered keyspace, which can split and merge. The cluster's `traffic` goes to it. */
+  readonly isOrdered?: boolean;
 }
 
 interface SimShard {
@@ -44,9 +55,9 @@ interface SimShard {
   readonly catchingUp: Map<number, number>;
   /** Ticks since its leader's store died. */
   electionTicks: number;
-  readonly bytes: number;
-  readonly readsPerS: number;
-  readonly writesPerS: number;
+  bytes: number;
+  readsPerS: number;
+  writesPerS: number;
 }
 
 const tickMs = 250;
@@ -61,6 +72,8 @@ export interface SimOptions {
   readonly seed?: number;
   readonly limits?: MoveLimits;
   readonly storeDownMs?: number;
+  /** Whether copies share the bandwidth of their stores. Otherwise each has a fixed rate. */
+  readonly sharesBandwidth?: boolean;
   readonly timed?: (what: 'tick' | 'round', run: () => void) => void;
 }
 
@@ -81,6 +94,10 @@ export class SimCluster {
   lastBusyMs = 0;
   /** The number of replicas created after the initial placement, by shard. */
   readonly arrivals = new Map<number, number>();
+  /** The bytes of those replicas. */
+  copiedBytes = 0;
+  readonly traffic: SimTraffic;
+  #copies: Copy[] | null;
   balancing = true;
   readonly #timed: NonNullable<SimOptions['timed']>;
   readonly #random: Prng;
@@ -91,6 +108,8 @@ export class SimCluster {
   constructor(options: SimOptions = {}) {
     this.#timed = options.timed ?? ((_what, run) => run());
     this.#random = new Prng(options.seed ?? 1);
+    this.traffic = new SimTraffic(this, this.#random);
+    this.#copies = options.sharesBandwidth === true ? [] : null;
     this.view = new ClusterView({
       state: () => this.state,
       leaders: new LeaderTable(),
@@ -153,11 +172,11 @@ export class SimCluster {
     const keyspaceId = this.apply({
       kind: 'createKeyspace',
       name: `sim-${this.shards.size}`,
-      partitioning: Partitioning.HASH,
+      partitioning: profile.isOrdered === true ? Partitioning.RANGE : Partitioning.HASH,
       replicaCount,
       initialShards: shards,
     });
-    const starts = hashSplitKeys(shards);
+    const starts = profile.isOrdered === true ? placed.map((_, at) => toKey(at / shards)) : hashSplitKeys(shards);
     const plans = starts.map((startKey, i) => ({
       startKey,
       endKey: starts[i + 1] ?? Buffer.alloc(0),
@@ -242,6 +261,9 @@ export class SimCluster {
     if (this.#ticks % heartbeatEveryTicks === 0) {
       for (const store of this.stores.values()) if (store.alive) this.#heartbeat(store);
     }
+    if (this.#ticks % heartbeatEveryTicks === 0 && this.traffic.range !== null) this.#measureTraffic();
+    if (this.#copies !== null) this.#copies = advanceCopies(this.#copies, tickMs);
+    this.view.expireHeldLoads();
     const commands = this.#inbox.splice(0);
     for (const { storeId, command } of commands) this.#execute(storeId, command);
     for (const sim of this.#leaderless) this.#elect(sim);
@@ -253,8 +275,15 @@ export class SimCluster {
 
   #heartbeat(store: SimStore): void {
     const { capacityBytes, syncP99Us: fsyncP99Us } = store;
-    const report = { capacityBytes, fsyncP99Us, reportIntervalMs: heartbeatEveryTicks * tickMs };
+    const report = { capacityBytes, fsyncP99Us, splitsByLoad: true, reportIntervalMs: heartbeatEveryTicks * tickMs };
     this.view.storeHeartbeat(store.storeId, { ...StoreReport.create(), ...report });
+  }
+
+  #measureTraffic(): void {
+    for (const sim of this.shards.values()) {
+      const load = this.traffic.measure(sim.shard);
+      if (load !== null) this.#report(Object.assign(sim, load));
+    }
   }
 
   #isAlive(storeId: number): boolean {
@@ -300,13 +329,17 @@ export class SimCluster {
     sim.leaderStoreId = storeId;
     sim.term++;
     sim.electionTicks = 0;
+    if (this.traffic.forget(sim.shard.shardId)) Object.assign(sim, { readsPerS: 0, writesPerS: 0 });
     this.#report(sim);
   }
 
   #execute(storeId: number, { commandId, command }: StoreCommand): void {
     if (!this.#isAlive(storeId)) return;
     assert(command !== undefined, 'a command');
-    if (command.$case === 'transferLeader') {
+    let error: TypedError | undefined;
+    if (command.$case === 'splitShard') error = this.#split(command.value);
+    else if (command.$case === 'mergeShard') this.#merge(command.value);
+    else if (command.$case === 'transferLeader') {
       const sim = must(this.shards.get(command.value.shardId), 'the shard');
       const successor = sim.shard.replicas.find((r) => r.replicaId === command.value.toReplicaId);
       if (sim.leaderStoreId === storeId && successor !== undefined && this.#isAlive(successor.storeId)) {
@@ -318,7 +351,50 @@ export class SimCluster {
       const sameEpoch = sim.shard.epoch?.confVer === command.value.epoch?.confVer;
       if (sim.leaderStoreId === storeId && sameEpoch && this.#hasQuorum(sim)) this.#change(sim, command.value);
     }
-    this.planner.controller.commandResult(commandId, undefined);
+    this.planner.controller.commandResult(commandId, error);
+  }
+
+  #split({ shardId, epoch, byLoad, into }: SplitShard): TypedError | undefined {
+    const sim = must(this.shards.get(shardId), 'the shard');
+    const { shard, bytes } = sim;
+    if (shard.partitioning !== Partitioning.RANGE || shard.epoch?.version !== epoch?.version) return undefined;
+    const [from, to] = [fromKey(shard.startKey, 0), fromKey(shard.endKey, 1)];
+    const key = byLoad === true ? this.traffic.findSplitKey(shard) : toKey((from + to) / 2);
+    if (key === null) return failedPrecondition('LOAD_NOT_DIVISIBLE');
+    const { shardId: newShardId, replicaIds } = must(into, 'the ids of the new shard');
+    const { confVer, version } = must(shard.epoch, 'an epoch');
+    sim.shard = { ...shard, endKey: key, epoch: { confVer, version: version + 1 } };
+    sim.bytes = Math.round((bytes * (fromKey(key, 0) - from)) / (to - from));
+    const replicas = shard.replicas.map((r, at) => ({ ...r, replicaId: must(replicaIds[at], 'a replica id') }));
+    const right: SimShard = {
+      ...sim,
+      shard: { ...sim.shard, shardId: newShardId, startKey: key, endKey: shard.endKey, replicas },
+      catchingUp: new Map(),
+      bytes: bytes - sim.bytes,
+      readsPerS: 0,
+      writesPerS: 0,
+    };
+    this.shards.set(newShardId, right);
+    this.apply({ kind: 'updateShards', shards: [sim.shard, right.shard] });
+    for (const half of [sim, right]) this.#report(half);
+    return undefined;
+  }
+
+  #merge({ shardId, targetShardId }: MergeShard): void {
+    const [source, target] = [this.shards.get(shardId), this.shards.get(targetShardId)];
+    if (source === undefined || target === undefined) return;
+    const [left, right] =
+      Buffer.compare(source.shard.startKey, target.shard.startKey) < 0 ? [source, target] : [target, source];
+    const [ours, theirs] = [must(source.shard.epoch, 'an epoch'), must(target.shard.epoch, 'an epoch')];
+    const epoch = { ...theirs, version: Math.max(ours.version, theirs.version) + 1 };
+    const merge = { into: undefined, merged: [{ shardId, version: epoch.version }] };
+    target.shard = { ...target.shard, startKey: left.shard.startKey, endKey: right.shard.endKey, epoch, merge };
+    target.bytes += source.bytes;
+    this.shards.delete(shardId);
+    this.apply({ kind: 'updateShards', shards: [target.shard] });
+    this.view.forgetShard(shardId);
+    this.planner.shardRemoved(shardId);
+    this.#report(target);
   }
 
   #change(sim: SimShard, change: ChangeReplicas): void {
@@ -346,7 +422,11 @@ export class SimCluster {
         else if (at !== -1) replicas.splice(at, 1);
       } else if (present === undefined) {
         replicas.push({ replicaId, storeId, role });
-        sim.catchingUp.set(replicaId, catchUpTicks + Math.ceil(sim.bytes / snapshotBytesPerTick));
+        const ticks = this.#copies === null ? catchUpTicks + Math.ceil(sim.bytes / snapshotBytesPerTick) : Infinity;
+        sim.catchingUp.set(replicaId, ticks);
+        const arrived = (): void => void sim.catchingUp.set(replicaId, 1);
+        this.#copies?.push({ from: sim.leaderStoreId, to: storeId, bytesLeft: sim.bytes, arrived });
+        this.copiedBytes += sim.bytes;
         this.#catchingUp.add(sim);
         this.arrivals.set(sim.shard.shardId, (this.arrivals.get(sim.shard.shardId) ?? 0) + 1);
       } else {

@@ -1,5 +1,5 @@
 import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
-import { findTarget, leaderScore, findLowestScore, eligibleSuccessors, voterHolders } from '../choose_target.js';
+import { findTarget, leaderCount, findLowestScore, eligibleSuccessors, voterHolders } from '../choose_target.js';
 import type { Rejection } from '../blocking_reason.js';
 import { minEqualPairs } from '../isolation.js';
 import { moveSteps } from '../../operators/plans.js';
@@ -111,7 +111,7 @@ export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord
   const rank = leaderStore === undefined ? 0 : leaderRank(rules, leaderStore);
   if (leaderStore === undefined || rank === 0) return healthy;
   const describe = (wanted: number): string => `the leader should be on ${describeRank(rules, wanted)}`;
-  const successor = findLowestScore(eligibleSuccessors(context, shard, leaderStore.storeId), leaderScore)?.store;
+  const successor = findLowestScore(eligibleSuccessors(context, shard, leaderStore.storeId), leaderCount)?.store;
   if (successor !== undefined && leaderRank(rules, successor) < rank) {
     const steps = [{ kind: 'transferLeader', storeId: successor.storeId } as const];
     return repair(shard, leaderKind, describe(leaderRank(rules, successor)), steps);

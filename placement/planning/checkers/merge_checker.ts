@@ -9,6 +9,7 @@ import { mergedShareMax } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
+import { busyStoreWork } from '../work_levels.js';
 import { type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'merge-shards';
@@ -18,14 +19,15 @@ const kind = 'merge-shards';
  * was created, or to which an ordered keyspace is split early. These rules keep merges from undoing splits:
  *
  * - The merged shard is at most half of every split threshold.
+ * - A hot shard on a busy store is not merged, because it may have been split to relieve a store.
  * - A shard has a cooldown after a split or merge.
  * - A new placement leader may not know about recent splits, so it waits for one cooldown before it merges
  *   anything.
  */
 export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, sizes } = context;
-  if (!isSmall(context, shard) || !hasSpareShards(context, shard)) return healthy;
-  const reason = `less than ${sizes.mergeBytes} bytes and ${sizes.mergeKeys} keys`;
+  const reason = findMergeReason(context, shard);
+  if (reason === null || !hasSpareShards(context, shard)) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('merges')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
   if (view.ageMs < sizes.restMs) {
@@ -47,15 +49,15 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   return { kind: 'deferred', desired, blocker: { kind: 'noNeighbour', rejected } };
 }
 
-/** A size that no leader has reported yet does not count as small. */
-function isSmall({ view, sizes }: PlanningContext, shard: ShardRecord): boolean {
-  const status = view.status(shard.shardId);
-  if (status?.sizeKnown !== true || sizes.mergeBytes === 0) return false;
-  return (
-    status.approximateBytes < sizes.mergeBytes &&
-    status.approximateKeys < sizes.mergeKeys &&
-    isWithinMergeLimit(view.shardOpsPerSecond(shard.shardId), sizes.splitWork)
-  );
+/** Returns why the shard should be merged, or null. A size that no leader has reported is not small. */
+function findMergeReason({ view, sizes, operators }: PlanningContext, { shardId }: ShardRecord): string | null {
+  const status = view.status(shardId);
+  if (status?.sizeKnown !== true || sizes.mergeBytes === 0) return null;
+  if (!isWithinMergeLimit(view.shardOpsPerSecond(shardId), sizes.splitWork)) return null;
+  if (status.approximateBytes < sizes.mergeBytes && status.approximateKeys < sizes.mergeKeys)
+    return `less than ${sizes.mergeBytes} bytes and ${sizes.mergeKeys} keys`;
+  const isSpare = operators.wasSplitForLoad(shardId) && isWithinMergeLimit(status.approximateBytes, sizes.splitBytes);
+  return isSpare ? 'it was split for load' : null;
 }
 
 /** Whether the keyspace has more than its minimum number of shards. Running merges count as complete. */
@@ -106,7 +108,10 @@ function findRejection(
       view.shardOpsPerSecond(shard.shardId) + view.shardOpsPerSecond(neighbour.shardId),
       sizes.splitWork,
     );
-  return staysWhole ? locationRejection(context, shard, neighbour) : 'tooLarge';
+  if (!staysWhole) return 'tooLarge';
+  const storeWork = view.storeUsage(view.findLeader(shard.shardId)?.leaderStoreId ?? 0).work;
+  const isBusy = sizes.splitWork > 0 && storeWork > busyStoreWork(sizes) * mergedShareMax;
+  return isBusy && view.isHot(shard.shardId) ? 'hot' : locationRejection(context, shard, neighbour);
 }
 
 /** Returns why the shard's replicas cannot move to the neighbour's stores, or null if they can. */

@@ -1,6 +1,7 @@
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Step } from '../../operators/step.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import type { ShardSizes } from '../planning_settings.js';
@@ -19,9 +20,10 @@ const tokensPerSlot = 4;
  * the thresholds are scaled down: with a quarter of its target number of shards, they are a quarter of their
  * values.
  *
- * A split for load has a long cooldown, because it does not help if the load is on one key. A shard that has
- * grown waits only until it reports its new size: with ascending keys, the last shard receives all writes and
- * is soon full again.
+ * For load, the leader's store splits at a key that divides the requests, and refuses if there is none. A
+ * store of an earlier release splits in the middle, which may not help, so that split has a long cooldown. A
+ * shard that has grown waits only until it reports its new size: with ascending keys, the last shard receives
+ * all writes and is soon full again.
  */
 export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, sizes } = context;
@@ -34,22 +36,41 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
-  const blocker = findCooldown(context, shard, excessSize !== null, share < 1);
+  const byLoad = excessSize === null && isSplitByLoadSupported(context, shard);
+  const blocker = byLoad
+    ? context.operators.loadSplitBlocker(shard.shardId, view.nowMs)
+    : findCooldown(context, shard, excessSize !== null, share < 1);
   if (blocker !== null) return { kind: 'deferred', desired, blocker };
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
   if (!view.isHealthy(shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
   const leader = replicaOn(shard, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (leader === undefined) return { kind: 'deferred', desired, blocker: { kind: 'noLeader' } };
-  return repair(shard, kind, reason, [
-    {
-      kind: 'splitShard',
-      splitKey: automaticSplitKey,
-      newShardId: 0,
-      newReplicaIds: shard.replicas.map(() => 0),
-      version: shard.epoch.version,
-    },
-  ]);
+  return repair(shard, kind, reason, [splitStep(shard, byLoad)]);
+}
+
+export function splitStep({ replicas, epoch }: ShardRecord, byLoad: boolean): Step {
+  return {
+    kind: 'splitShard',
+    splitKey: automaticSplitKey,
+    ...(byLoad && { byLoad }),
+    newShardId: 0,
+    newReplicaIds: replicas.map(() => 0),
+    version: epoch.version,
+  };
+}
+
+/** Whether a scheduler may split the shard at a key that divides its load now. */
+export function mayDivideLoad(context: PlanningContext, shard: ShardRecord): boolean {
+  const { view, operators, sizes } = context;
+  if (sizes.splitWork === 0 || context.isPaused('splits') || !isSplitByLoadSupported(context, shard)) return false;
+  return (
+    maxParts(shard) >= 2 && view.isHealthy(shard) && operators.loadSplitBlocker(shard.shardId, view.nowMs) === null
+  );
+}
+
+function isSplitByLoadSupported({ view }: PlanningContext, { shardId }: ShardRecord): boolean {
+  return view.report(view.findLeader(shardId)?.leaderStoreId ?? 0)?.splitsByLoad === true;
 }
 
 function findCooldown(

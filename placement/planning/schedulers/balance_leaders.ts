@@ -1,16 +1,17 @@
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
-import { leaderScore, leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
+import { leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import { clusterTransfersReached, limitBlocker } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { balanceTolerance, fairShare, planRound } from './scheduler.js';
+import { wouldOverload } from '../work_levels.js';
+import { balanceTolerance, planRound } from './scheduler.js';
 
 /**
- * Equalizes the number of leaders per unit of weight, using only leader transfers. Among a few candidates, it
+ * Equalizes the number of leaders per store, using only leader transfers. Among a few candidates, it
  * picks the shard that also evens out the load best. A hot shard is transferred only if no other shard can
  * be, and only if that evens out the load. Otherwise hotShards would move it back.
  */
@@ -22,8 +23,8 @@ function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<num
   const { loads, limits, cursors } = context;
   if (clusterTransfersReached(loads, limits) !== null) return null;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  stores.sort((a, b) => leaderScore(b) - leaderScore(a));
-  const targetScore = fairShare(stores, leaderCount);
+  stores.sort((a, b) => b.leaders - a.leaders);
+  const targetScore = meanLeaders(stores);
   const smallest = stores.at(-1);
   for (const source of stores) {
     if (smallest === undefined || cursors.isExhausted) break;
@@ -35,6 +36,10 @@ function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<num
   return null;
 }
 
+export function meanLeaders(stores: readonly StoreLoad[]): number {
+  return stores.reduce((sum, load) => sum + load.leaders, 0) / Math.max(1, stores.length);
+}
+
 /** Returns why no leadership should be transferred from one store to the other, or null if it may be. */
 export function leaderPairBlocker(
   { limits }: Pick<PlanningContext, 'limits'>,
@@ -42,9 +47,9 @@ export function leaderPairBlocker(
   target: StoreLoad,
   targetScore: number,
 ): BlockingReason | null {
-  const [larger, smaller] = [leaderScore(source), leaderScore(target)];
+  const [larger, smaller] = [source.leaders, target.leaders];
   const tolerance = balanceTolerance(targetScore);
-  if ((source.leaders - 1) / source.weight < (target.leaders + 1) / target.weight || larger - smaller <= tolerance) {
+  if (larger - smaller <= tolerance) {
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
   for (const { transfers, store } of [source, target]) {
@@ -72,7 +77,7 @@ function findTransfer(
     const eligible = eligibleSuccessors(context, shard, from).filter(
       (load) => successorBlocker(context, shard, source, load, targetScore) === null,
     );
-    const successor = findLowestScore(eligible, leaderScore);
+    const successor = findLowestScore(eligible, leaderCount);
     if (successor === null) continue;
     if (view.isHot(shardId)) {
       hot ??= planTransfer(shardId, source, successor);
@@ -90,8 +95,7 @@ function findTransfer(
 
 /** The ideal load of a transferred leader, with which load and leader count become even at the same time. */
 function fittingWork(source: StoreLoad, successor: StoreLoad): number {
-  const more = source.work / source.weight - successor.work / successor.weight;
-  return more / (leaderScore(source) - leaderScore(successor));
+  return (source.work - successor.work) / (source.leaders - successor.leaders);
 }
 
 function planTransfer(shardId: number, source: StoreLoad, successor: StoreLoad): OperatorPlan {
@@ -118,14 +122,17 @@ export function transferBlocker(
 
 /** Returns why this shard's leadership should not go from one store to the other, or null if it may. */
 export function successorBlocker(
-  context: Pick<PlanningContext, 'view' | 'limits'>,
+  context: PlanningContext,
   shard: ShardRecord,
   source: StoreLoad,
   successor: StoreLoad,
   targetScore: number,
 ): BlockingReason | null {
   const blocker = leaderPairBlocker(context, source, successor, targetScore);
-  if (blocker !== null || !context.view.isHot(shard.shardId)) return blocker;
+  if (blocker !== null) return blocker;
+  const steps = [{ kind: 'transferLeader', storeId: successor.store.storeId } as const];
+  if (wouldOverload(context, { shardId: shard.shardId, steps })) return { kind: 'hot' };
+  if (!context.view.isHot(shard.shardId)) return null;
   const work = context.view.shardOpsPerSecond(shard.shardId);
   return source.work - work < successor.work + work ? { kind: 'hot' } : null;
 }

@@ -11,6 +11,7 @@ import { hasLabels } from '../rules/placement_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
+import { wouldOverload } from '../work_levels.js';
 import { balanceTolerance, fairShare, planRound } from './scheduler.js';
 
 /**
@@ -134,7 +135,7 @@ function findMove(
       if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
       if (!mayMove(context, shard, source, target)) continue;
       const plan = buildMovePlan(context, shard, source, target);
-      if (limitReached(plan, context.loads, context.limits) === null) return plan;
+      if (limitReached(plan, context.loads, context.limits) === null && !wouldOverload(context, plan)) return plan;
     }
   }
   return null;

@@ -2,12 +2,32 @@ import { candidatesPerRoundMax } from '../../limits.js';
 import type { KeyspaceTable } from '../../state/keyspace_table.js';
 import type { KeyspaceRecord } from '../../state/state_records.js';
 
+/** Measures for how long a condition has held for each of some ids. */
+class Durations {
+  #sinceMs = new Map<number, number>();
+
+  /** Sets the ids for which the condition holds now. */
+  keepOnly(ids: readonly number[], nowMs: number): void {
+    this.#sinceMs = new Map(ids.map((id) => [id, this.#sinceMs.get(id) ?? nowMs]));
+  }
+
+  restart(id: number, nowMs: number): void {
+    this.#sinceMs.set(id, nowMs);
+  }
+
+  ageMs(id: number, nowMs: number): number {
+    return nowMs - (this.#sinceMs.get(id) ?? nowMs);
+  }
+}
+
 /**
  * Remembers where scheduler rounds stopped in large sets of shards. A round examines a limited number of
  * shards, and the next round continues from there, so shards at the end of a set are not starved. The sets
  * may change between rounds.
  */
 export class SchedulerCursors {
+  /** The stores that are overloaded. */
+  readonly overloads = new Durations();
   readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
   #left = candidatesPerRoundMax;
   #keyspaces: IterableIterator<KeyspaceRecord> | null = null;
@@ -20,6 +40,11 @@ export class SchedulerCursors {
   /** True if this round has used up its budget. */
   get isExhausted(): boolean {
     return this.#left <= 0;
+  }
+
+  /** Counts a candidate that through() did not yield. Returns false if the budget is used up. */
+  spend(): boolean {
+    return this.#left-- > 0;
   }
 
   /** Yields all keyspaces if there are at most `count`. Otherwise, each call yields the next `count`. */

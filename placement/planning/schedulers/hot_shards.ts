@@ -1,65 +1,167 @@
-import { isJointShard } from '../../../src/model/shard_rules.js';
-import { hotStoreOpsMin, hotTolerance } from '../../limits.js';
-import { limitReached } from '../move_limits.js';
+import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { hotGainShareMin, overloadPatienceMs } from '../../limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
-import type { StoreLoad } from '../../view/store_loads.js';
+import { moveSteps } from '../../operators/plans.js';
+import type { Step } from '../../operators/step.js';
+import type { ShardRecord } from '../../state/state_records.js';
+import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
+import { mayDivideLoad, splitStep } from '../checkers/split_checker.js';
 import { eligibleSuccessors } from '../choose_target.js';
+import { limitReached } from '../move_limits.js';
 import type { PlanningContext } from '../planning_context.js';
+import { leaderRank, neverRank } from '../rules/leader_rank.js';
+import { transferBlocker } from './balance_leaders.js';
+import { locationRejection } from './balance_replicas.js';
 import { planRound } from './scheduler.js';
 
 /**
- * Balances the stores' operations per second by transferring the leadership of hot shards. A transfer moves
- * the reads and half of the cost of writes. The other half stays with the replicas regardless of the leader.
- * A shard that is too hot for any store is split instead (checkers/split_checker.ts).
+ * Balances the stores' operations per second, with the cheapest change that helps:
+ *
+ * 1. A leader transfer moves a shard's reads and half of the cost of its writes.
+ * 2. If a store stays overloaded, one of its busy replicas moves to a store with little work.
+ * 3. If its shards are too busy for any other store, one is split, so that a half can move.
+ *
+ * The target of a change ends up with clearly less work than the source had, so no change is reversed.
  */
 export function hotShards(context: PlanningContext): OperatorPlan[] {
-  return planRound(context, (plannedShardIds) => nextTransfer(context, plannedShardIds));
+  const { view, loads, workLevels, cursors } = context;
+  const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
+  const overloaded = stores.filter(({ work }) => work > workLevels.overloaded).map(({ store }) => store.storeId);
+  cursors.overloads.keepOnly(overloaded, view.nowMs);
+  /** The stores for which this round has found no further change. */
+  const stuck = new Set<StoreLoad>();
+  return planRound(context, (plannedShardIds) => {
+    for (const source of stores.sort((a, b) => b.work - a.work)) {
+      if (source.work <= workLevels.high || cursors.isExhausted) break;
+      if (stuck.has(source)) continue;
+      const { storeId } = source.store;
+      const shards = [...cursors.through(`hot ${storeId}`, view.busyShardsOn(storeId))]
+        .flatMap((shardId) => (plannedShardIds.has(shardId) ? [] : (view.state.shards.get(shardId) ?? [])))
+        .sort((a, b) => a.shardId - b.shardId);
+      const plan = findTransfer(context, source, shards) ?? relieve(context, source, shards, stores);
+      if (plan !== null && limitReached(plan, loads, context.limits) === null) return plan;
+      stuck.add(source);
+    }
+    return null;
+  });
 }
 
-function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
-  const stores = [...context.loads.values()].filter((load) => load.acceptsLeaders);
-  stores.sort((a, b) => b.work - a.work);
-  const [hottest, coolest] = [stores[0], stores.at(-1)];
-  if (hottest === undefined || coolest === undefined) return null;
-  const mean = stores.reduce((sum, load) => sum + load.work, 0) / stores.length;
-  const tolerance = Math.max(hotStoreOpsMin, mean * hotTolerance);
-  if (hottest.work - coolest.work <= tolerance) return null;
-  const plan = hottestTransfer(context, hottest, tolerance, plannedShardIds);
-  return plan === null || limitReached(plan, context.loads, context.limits) !== null ? null : plan;
+/** Returns by how much moving `work` lowers the larger work of two stores, or 0 if it is not worth it. */
+function computeGain({ workLevels }: PlanningContext, source: StoreLoad, target: StoreLoad, work: number): number {
+  const difference = source.work - target.work;
+  const gain = Math.min(work, difference - work);
+  return difference > workLevels.tolerance && gain >= hotGainShareMin * work ? gain : 0;
 }
 
-/** The hottest shard on the store whose transfer makes the load more even. */
-function hottestTransfer(
+function isLedBy({ view }: PlanningContext, { shardId }: ShardRecord, { store }: StoreLoad): boolean {
+  return view.findLeader(shardId)?.leaderStoreId === store.storeId;
+}
+
+function findTransfer(
   context: PlanningContext,
   source: StoreLoad,
-  tolerance: number,
-  plannedShardIds: ReadonlySet<number>,
+  shards: readonly ShardRecord[],
 ): OperatorPlan | null {
-  const { view, operators } = context;
-  let best: { shardId: number; work: number; successor: StoreLoad } | null = null;
-  for (const shardId of view.leaders.ledBy(source.store.storeId)) {
-    const work = view.shardOpsPerSecond(shardId);
-    if (work <= (best?.work ?? 0) || plannedShardIds.has(shardId) || !view.isHot(shardId)) continue;
-    if (operators.transferBlocker(shardId, view.nowMs) !== null) continue;
-    const shard = view.state.shards.get(shardId);
-    if (shard === undefined || isJointShard(shard)) continue;
-    for (const successor of eligibleSuccessors(context, shard, source.store.storeId)) {
-      // The source must have clearly more load before the transfer, and at least as much after it, so that
-      // the transfer is never reversed.
-      if (source.work - successor.work <= tolerance || source.work - work < successor.work + work) continue;
-      if (best === null || work > best.work || successor.work < best.successor.work)
-        best = { shardId, work, successor };
+  let best: OperatorPlan | null = null;
+  let bestGain = 0;
+  for (const shard of shards) {
+    if (!isLedBy(context, shard, source) || transferBlocker(context, shard) !== null) continue;
+    const work = context.view.shardOpsPerSecond(shard.shardId);
+    for (const target of eligibleSuccessors(context, shard, source.store.storeId).sort((a, b) => a.work - b.work)) {
+      const gain = computeGain(context, source, target, work);
+      if (gain <= bestGain) continue;
+      bestGain = gain;
+      const steps: Step[] = [{ kind: 'transferLeader', storeId: target.store.storeId }];
+      best = toPlan(context, 'move-hot-leader', { shard, source, target, leaving: source }, steps);
     }
   }
-  if (best === null) return null;
-  const to = best.successor.store.storeId;
-  return {
-    shardId: best.shardId,
-    kind: 'move-hot-leader',
-    source: 'scheduler',
-    steps: [{ kind: 'transferLeader', storeId: to }],
-    reason:
-      `it has ${Math.round(best.work)} operations per second; store ${source.store.storeId} ` +
-      `has ${Math.round(source.work)}, store ${to} ${Math.round(best.successor.work)}`,
-  };
+  return best;
+}
+
+interface Move {
+  readonly shard: ShardRecord;
+  readonly source: StoreLoad;
+  readonly target: StoreLoad;
+  /** The store that loses its replica. */
+  readonly leaving: StoreLoad;
+}
+
+/** Moves or splits a shard of a store that has been overloaded for a while. `stores` is busiest first. */
+function relieve(
+  context: PlanningContext,
+  source: StoreLoad,
+  shards: readonly ShardRecord[],
+  stores: readonly StoreLoad[],
+): OperatorPlan | null {
+  const { view, loads, cursors } = context;
+  const from = source.store.storeId;
+  if (source.work <= context.workLevels.overloaded) return null;
+  if (cursors.overloads.ageMs(from, view.nowMs) < overloadPatienceMs) return null;
+  const targets = stores.filter(hasSpace).reverse();
+  // Load cannot wait for the cooldown of a moved shard. The gain that a move needs prevents oscillation.
+  const movable = shards.filter(
+    (shard) =>
+      context.operators.manualBlocker(shard.shardId, view.nowMs) === null &&
+      view.isHealthy(shard) &&
+      shard.replicas.every(({ role }) => role === ReplicaRole.VOTER),
+  );
+  const move = findMove(context, source, movable, targets, 'whole');
+  if (move !== null) {
+    const to = move.target.store.storeId;
+    const steps = moveSteps(view, move.shard, move.leaving.store.storeId, to, loads);
+    if (isLedBy(context, move.shard, source)) steps.push({ kind: 'transferLeader', storeId: to });
+    return toPlan(context, 'move-hot-replica', move, steps);
+  }
+  // The search is costly, and the halves of a split need time to measure their load.
+  cursors.overloads.restart(from, view.nowMs);
+  const divisible = movable.filter((shard) => isLedBy(context, shard, source) && mayDivideLoad(context, shard));
+  divisible.sort((a, b) => view.shardOpsPerSecond(b.shardId) - view.shardOpsPerSecond(a.shardId));
+  const half = findMove(context, source, divisible, targets, 'part');
+  return half === null ? null : toPlan(context, 'split-hot-shard', half, [splitStep(half.shard, true)]);
+}
+
+/** Finds the best move of a shard, or of the smallest part that is worth splitting off. */
+function findMove(
+  context: PlanningContext,
+  source: StoreLoad,
+  shards: readonly ShardRecord[],
+  targets: readonly StoreLoad[],
+  what: 'whole' | 'part',
+): Move | null {
+  const { view, cursors, workLevels } = context;
+  let best: Move | null = null;
+  let bestGain = 0;
+  for (const shard of shards) {
+    const leads = isLedBy(context, shard, source);
+    const writes = view.status(shard.shardId)?.writesPerS ?? 0;
+    const whole = writes + (leads ? view.shardOpsPerSecond(shard.shardId) : 0);
+    if (what === 'part' && whole < workLevels.tolerance) continue;
+    const work = what === 'part' ? workLevels.tolerance / 2 : whole;
+    const rules = view.effectiveRules(shard);
+    const mayLead = ({ store }: StoreLoad): boolean =>
+      leaderRank(rules, store) !== neverRank && leaderRank(rules, store) <= leaderRank(rules, source.store);
+    // If the leader's replica must stay in its zone, a follower's replica can move and take over.
+    const followers = shard.replicas.flatMap(({ storeId }) =>
+      storeId === source.store.storeId ? [] : (context.loads.get(storeId) ?? []),
+    );
+    const holders = leads ? [source, ...followers] : [source];
+    for (const target of targets) {
+      const gain = computeGain(context, source, target, work);
+      if (gain <= bestGain || !cursors.spend()) break;
+      if (leads && !mayLead(target)) continue;
+      const leaving = holders.find((holder) => locationRejection(context, shard, holder, target) === null);
+      if (leaving === undefined) continue;
+      best = { shard, source, target, leaving };
+      bestGain = gain;
+    }
+  }
+  return best;
+}
+
+function toPlan({ view }: PlanningContext, kind: string, { shard, source, target }: Move, steps: Step[]): OperatorPlan {
+  const reason =
+    `it has ${Math.round(view.shardOpsPerSecond(shard.shardId))} operations per second; ` +
+    `store ${source.store.storeId} has ${Math.round(source.work)}, ` +
+    `store ${target.store.storeId} ${Math.round(target.work)}`;
+  return { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };
 }

@@ -10,6 +10,7 @@ import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import { moveBlocker, locationRejection } from './balance_replicas.js';
 import type { PlanningContext } from '../planning_context.js';
+import { wouldOverload } from '../work_levels.js';
 import { balanceTolerance, fairShare } from './scheduler.js';
 
 /**
@@ -117,5 +118,5 @@ function planMove(
   const steps = moveSteps(context.view, shard, from, to, context.loads);
   const reason = `its keyspace has more replicas on store ${from} than on store ${to}`;
   const plan: OperatorPlan = { shardId, kind: 'scatter-replica', source: 'scheduler', steps, reason };
-  return limitReached(plan, context.loads, context.limits) === null ? plan : null;
+  return limitReached(plan, context.loads, context.limits) === null && !wouldOverload(context, plan) ? plan : null;
 }

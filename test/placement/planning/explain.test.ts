@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { moveLimitsDefault } from '../../../placement/planning/planning_settings.js';
+import { repairsPerStoreDefault } from '../../../placement/limits.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { finish } from '../../../placement/paced_work.js';
 import { planPolicy } from '../../../placement/planning/rules/policy_plan.js';
@@ -57,7 +57,7 @@ t.test('explains the current step of an operator and what it waits for', async (
 t.test('reports that a limit blocks a repair', async (t) => {
   const context = contextOf({ stores: [{}, {}, {}], shards: [{ replicas: { 1: 'v', 2: 'v' } }] });
   const load = must(context.planning.loads.get(3), 'store 3');
-  load.incoming = moveLimitsDefault.repairsPerStore;
+  load.incoming = repairsPerStoreDefault;
   t.equal(context.held('replicas'), 'limit');
 });
 

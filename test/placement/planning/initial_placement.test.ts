@@ -36,6 +36,8 @@ function loadsOf(stores: Case['stores']): StoreLoad[] {
     work: 0,
     incoming: 0,
     outgoing: 0,
+    sending: 0,
+    isDown: false,
     transfers: 0,
     acceptsReplicas: true,
     acceptsLeaders: true,
@@ -97,8 +99,9 @@ for (const { name, stores, shards, replicaCount = 3, spread = 1, zones = 0, perZ
       `no zone has more than ${perZone}`,
     );
     const share = (counted: (ids: readonly number[], id: number) => boolean): number[] =>
-      loads.map((l) => placed.filter((ids) => counted(ids, l.store.storeId)).length / l.weight);
-    for (const shares of [share((ids, id) => ids.includes(id)), share((ids, id) => ids[0] === id)]) {
+      loads.map((l) => placed.filter((ids) => counted(ids, l.store.storeId)).length);
+    const replicas = share((ids, id) => ids.includes(id)).map((count, at) => count / (loads[at]?.weight ?? 1));
+    for (const shares of [replicas, share((ids, id) => ids[0] === id)]) {
       const difference = Math.max(...shares) - Math.min(...shares);
       t.ok(difference <= spread, `shares ${shares.map(Math.round).join(' ')}`);
     }

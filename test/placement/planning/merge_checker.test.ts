@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { checkMerge } from '../../../placement/planning/checkers/merge_checker.js';
-import { moveLimitsDefault, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
+import { shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { checkLimitReached } from '../../../placement/planning/move_limits.js';
 import type { Operator, OperatorPlan } from '../../../placement/operators/operator.js';
 import { newOperator, transition } from '../../../placement/operators/operator.js';
@@ -66,7 +66,7 @@ t.test('limits concurrent merges, except those of administrators', async (t) => 
   start(fixed, planned(fixed, 3), 2);
   const plan = planned(fixed, 5);
   const reached = (mergesInCluster: number, source: OperatorPlan['source']) =>
-    checkLimitReached({ ...plan, source }, fixed.loads(), { ...moveLimitsDefault, mergesInCluster }, fixed.operators);
+    checkLimitReached({ ...plan, source }, fixed.context({ mergesInCluster }));
   t.equal(reached(3, 'checker'), null);
   t.strictSame(reached(2, 'checker'), { kind: 'limit', limit: 'mergesInCluster', storeId: 0, max: 2 });
   t.equal(reached(2, 'admin'), null);

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { distinctHosts } from '../../../placement/planning/isolation.js';
 import { moveLimitsDefault } from '../../../placement/planning/planning_settings.js';
+import { filledCluster, measureWork, ticksPerMinute } from '../../../bench/support/placement_model/filled_cluster.js';
 import { SimCluster } from '../../../bench/support/placement_model/sim_cluster.js';
 
 function spread(counts: ReadonlyMap<number, number>): number {
@@ -39,7 +40,7 @@ t.test('a fourth store takes its share with the fewest moves, and no shard moves
   t.ok(spread(leaders) <= 300 / 4 / 20, `leaders are even: ${[...leaders.values()].join(' ')}`);
 });
 
-t.test('a larger store takes a larger share', async (t) => {
+t.test('a larger store takes a larger share of the replicas', async (t) => {
   const cluster = clusterOf(4, 200);
   cluster.addStore({}, 2_000);
   t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
@@ -47,6 +48,7 @@ t.test('a larger store takes a larger share', async (t) => {
   // There are 600 replicas and weights 1, 1, 1, 1 and 2, but a store holds at most one replica per shard.
   t.ok(Math.abs((replicas.get(5) ?? 0) - 200) <= 4, `${replicas.get(5)} replicas on the larger store`);
   t.ok(Math.abs((replicas.get(1) ?? 0) - 100) <= 4, `${replicas.get(1)} replicas on a smaller one`);
+  t.ok(spread(cluster.leadersPerStore()) <= 1, 'leaders do not follow the size of the disk');
 });
 
 t.test('the replicas of a dead store are rebuilt elsewhere, but only after the grace period', async (t) => {
@@ -156,3 +158,25 @@ t.test('with balancing switched off, an empty store stays empty but repairs cont
   t.not(cluster.runUntilQuiet(20_000, 100), -1);
   t.equal(cluster.replicasPerStore().get(4), 30);
 });
+
+t.test('the load of one shard spreads over all stores', async (t) => {
+  const cluster = filledCluster({ stores: 6, shards: 24 });
+  cluster.traffic.range = { from: 0.3, width: 0.01, readsPerS: 120_000 };
+  cluster.run(2 * ticksPerMinute);
+  t.equal(measureWork(cluster).busyStores, 6);
+});
+
+for (const [name, driftPerS] of [
+  ['one hot key', 0],
+  ['an ascending key', 1e-7],
+] as const) {
+  t.test(`${name} causes no split, and ever fewer attempts`, async (t) => {
+    const cluster = filledCluster({ stores: 3, shards: 12 });
+    const before = cluster.finished.length;
+    cluster.traffic.range = { from: 0.3, width: 0, driftPerS, writesPerS: 50_000 };
+    cluster.run(4 * ticksPerMinute);
+    t.equal(cluster.shards.size, 12);
+    const attempts = cluster.finished.slice(before).map(({ plan, state }) => `${plan.kind} ${state}`);
+    t.strictSame(attempts, Array(4).fill('split-shard canceled'));
+  });
+}

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { candidatesPerRoundMax, operatorsPerRoundMax } from '../../../placement/limits.js';
+import { candidatesPerRoundMax, operatorsPerRoundMax, repairsPerStoreDefault } from '../../../placement/limits.js';
 import { moveLimitsDefault } from '../../../placement/planning/planning_settings.js';
 import { limitReached } from '../../../placement/planning/move_limits.js';
 import type { OperatorPlan } from '../../../placement/operators/operator.js';
@@ -32,7 +32,7 @@ t.test(
     const outgoing = (count: number): void => {
       for (const load of loads.values()) if (load.store.storeId === 2) load.outgoing = count;
     };
-    const max = moveLimitsDefault.repairsPerStore;
+    const max = repairsPerStoreDefault;
     outgoing(max - 1);
     t.equal(limitReached(plan, loads, moveLimitsDefault), null);
     outgoing(max);

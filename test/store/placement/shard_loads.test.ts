@@ -27,12 +27,37 @@ function world(): {
 
 t.test('a steady load is reported accurately with few reports', (t) => {
   const { loads, run } = world();
-  const reports = run(120, 400, 100);
+  const reports = run(2, 40, 10) + run(120, 400, 100);
   const { readsPerS, writesPerS } = loads.report(7);
   t.ok(Math.abs(readsPerS - 400) < 1, `${readsPerS} reads/s`);
   t.ok(Math.abs(writesPerS - 100) < 1, `${writesPerS} writes/s`);
   t.ok(reports >= 2 && reports <= 10, `${reports} reports`);
   t.equal(run(60, 400, 100), 0, 'an unchanged load is not reported');
+  t.end();
+});
+
+t.test('a small change of a busy shard is reported, but not at once', (t) => {
+  const { run } = world();
+  run(60, 1_000, 0);
+  const reports = run(60, 1_100, 0);
+  t.ok(reports >= 1 && reports <= 3, `${reports} reports`);
+  t.end();
+});
+
+t.test('the load from before a split is forgotten', (t) => {
+  let nowMs = 0;
+  const loads = new ShardLoads({ nowMs: () => nowMs });
+  const shard = { shardId: 1, readCount: 0, writeCount: 0 };
+  const run = (seconds: number, readsPerS: number, version: number): number => {
+    for (let second = 0; second < seconds; second++) {
+      nowMs += 1_000;
+      shard.readCount += readsPerS;
+      loads.sample(shard, version);
+    }
+    return Math.round(loads.report(1).readsPerS);
+  };
+  t.equal(run(2, 1_000, 1), 1_000, 'the first measurement is not biased');
+  t.equal(run(2, 400, 2), 400);
   t.end();
 });
 

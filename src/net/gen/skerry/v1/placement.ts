@@ -155,6 +155,8 @@ export interface StoreReport {
   contradicted: HeldReplica[];
   /** Absent if the store is of release 0.3.0 or older. */
   links?: LinkReport | undefined;
+  /** True if the store understands SplitShard.by_load. */
+  splitsByLoad?: boolean | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -380,6 +382,8 @@ export interface SplitShard {
   epoch: Epoch | undefined;
   splitKey: Uint8Array;
   into: SplitInto | undefined;
+  /** With an empty split_key: split at a key that divides the recent requests, and fail if there is none. */
+  byLoad?: boolean | undefined;
 }
 
 /**
@@ -1392,6 +1396,7 @@ function createBaseStoreReport(): StoreReport {
     accelerated: undefined,
     contradicted: [],
     links: undefined,
+    splitsByLoad: undefined,
   };
 }
 
@@ -1471,6 +1476,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.links !== undefined) {
       LinkReport.encode(message.links, writer.uint32(402).fork()).join();
+    }
+    if (message.splitsByLoad !== undefined) {
+      writer.uint32(480).bool(message.splitsByLoad);
     }
     return writer;
   },
@@ -1688,6 +1696,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.links = LinkReport.decode(reader, reader.uint32());
             continue;
           }
+          case 60: {
+            if (tag !== 480) {
+              break;
+            }
+
+            message.splitsByLoad = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1742,6 +1758,7 @@ export const StoreReport: MessageFns<StoreReport> = {
     message.contradicted = object.contradicted?.map((e) => HeldReplica.fromPartial(e)) || [];
     message.links =
       object.links !== undefined && object.links !== null ? LinkReport.fromPartial(object.links) : undefined;
+    message.splitsByLoad = object.splitsByLoad ?? undefined;
     return message;
   },
 };
@@ -3789,7 +3806,7 @@ export const SplitInto: MessageFns<SplitInto> = {
 };
 
 function createBaseSplitShard(): SplitShard {
-  return { shardId: 0, epoch: undefined, splitKey: new Uint8Array(0), into: undefined };
+  return { shardId: 0, epoch: undefined, splitKey: new Uint8Array(0), into: undefined, byLoad: undefined };
 }
 
 export const SplitShard: MessageFns<SplitShard> = {
@@ -3805,6 +3822,9 @@ export const SplitShard: MessageFns<SplitShard> = {
     }
     if (message.into !== undefined) {
       SplitInto.encode(message.into, writer.uint32(34).fork()).join();
+    }
+    if (message.byLoad !== undefined) {
+      writer.uint32(40).bool(message.byLoad);
     }
     return writer;
   },
@@ -3854,6 +3874,14 @@ export const SplitShard: MessageFns<SplitShard> = {
             message.into = SplitInto.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.byLoad = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3875,6 +3903,7 @@ export const SplitShard: MessageFns<SplitShard> = {
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
     message.splitKey = object.splitKey ?? new Uint8Array(0);
     message.into = object.into !== undefined && object.into !== null ? SplitInto.fromPartial(object.into) : undefined;
+    message.byLoad = object.byLoad ?? undefined;
     return message;
   },
 };
