@@ -47,6 +47,7 @@ const workloads: Readonly<Record<string, string>> = {
   scheduling: 'the data that the planner copies when stores and zones come and go, and how it spreads load',
   hot_range: 'the time until the load of one shard has spread over six stores',
   store_peers: 'the CPU time of a put on 12 stores, by the number of peers of a store',
+  routes: "a new client's first get in a keyspace with many shards",
   'peer-frames': 'the cost of a frame between two hosts',
   handshake: "how long TLS handshakes block a store's event loop",
   snapshot: 'the transfer of a shard between two processes',

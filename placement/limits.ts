@@ -79,8 +79,28 @@ export const shardsPerPageMax = 16_384;
 export const routesPerFrameMax = 1_024;
 /** Maximum changed routes queued for a slow watcher. Above this limit, it has to subscribe again. */
 export const watcherBacklogMax = 65_536;
-/** Maximum watchers of one member. */
-export const watchersMax = 4_096;
+/** The watchers that every member accepts. It accepts more only while it has spare capacity. */
+export const watchersMin = 4_096;
+/** Maximum watchers of one member, whatever its capacity. Each takes a file descriptor and about 57 KiB. */
+export const watchersMax = 65_536;
+/** A member has spare capacity while it uses less than this share of its event loop, heap and memory. */
+export const spareCapacityShare = 0.5;
+/** The shortest interval over which a member measures its spare capacity, in milliseconds. */
+export const capacitySampleMs = 250;
+/**
+ * When a rejected watcher should retry, in milliseconds. Each rejection adds a step, so that a member gets
+ * about 200 retries per second from up to 6,000 rejected clients.
+ */
+export const watcherRetryDelays = { firstMs: 1_000, stepMs: 5, maxMs: 30_000 } as const;
+/** The routes that are built and encoded for watchers in one iteration of the event loop. */
+export const routesPerTurnMax = 4_096;
+/** The cost of writing a frame to a watcher, in routes. */
+export const frameCostRoutes = 16;
+/** Writing an encoded route costs this share of building it. */
+export const sharedRouteCost = 1 / 16;
+/** How long new watchers share a listing, in milliseconds, and how many shards may change meanwhile. */
+export const sharedListingMs = 60_000;
+export const sharedListingChangesMax = 4_096;
 
 /** Maximum commands queued for one store. Further commands are dropped and resent later. */
 export const sessionBacklogMax = 16_384;

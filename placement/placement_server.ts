@@ -26,6 +26,8 @@ import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
 import { withPort } from '../src/net/transport/port/host_port.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
+import { encodeRouteFrame } from './leader/route_listing.js';
+import { measureSpareCapacity } from './spare_capacity.js';
 import { auditTo } from './audit_log.js';
 import { copiedMemberError, introduce, type Introduction, MemberDirectories } from './group/member_directories.js';
 import type { MemberDirectory, MemberIdentity } from './group/member_directory.js';
@@ -177,6 +179,7 @@ export class PlacementServer {
       serversAreAuthenticated: this.#tls !== null,
       insecure: this.#tls === null && config.insecure,
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
+      hasSpareCapacity: measureSpareCapacity(),
       directories,
       joined: identity.joinedClusterId === undefined ? null : { clusterId: identity.joinedClusterId },
       settings: buildLeaderSettings(config, runtime),
@@ -201,11 +204,12 @@ export class PlacementServer {
     const registry = placementRegistry(member);
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
+    const watchRoutes = { ...PlacementService.watchRoutes, responseSerialize: encodeRouteFrame };
     this.#grpc = await startGrpcServer({
       address: listenAddress(config),
       tls: this.#tls?.accepting,
       services: [
-        { definition: PlacementService, implementation: placementService(member) },
+        { definition: { ...PlacementService, watchRoutes }, implementation: placementService(member) },
         { definition: AccessService, implementation: accessService(member) },
         { definition: AdminService, implementation: adminService(member) },
         { definition: DashboardService, implementation: handlers },

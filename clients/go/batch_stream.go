@@ -159,15 +159,19 @@ func (s *batchStream) deliver(response []byte) error {
 func (s *batchStream) supervise() {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	for {
+	for ticks := 1; ; ticks++ {
 		select {
 		case <-ticker.C:
 			now := time.Now()
 			s.forEach(false, func(op *operation) {
 				if now.After(op.deadline) {
 					s.withdraw(op, "no response yet")
-				} else if op.id != 0 && now.Sub(op.sentAt) >= strandedAfter && s.hasLostLeadership(op) {
+				} else if op.id == 0 || now.Sub(op.sentAt) < strandedAfter {
+					return
+				} else if s.hasLostLeadership(op) {
 					s.complete(op, &failure{kind: undetermined, message: "it lost the leadership before it responded"})
+				} else if ticks%stalledLookupTicks == 0 && op.keyspace.isOnDemand.Load() {
+					op.keyspace.requestLookup(op.sortKey)
 				}
 			})
 		case <-s.conn.ctx.Done():

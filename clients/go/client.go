@@ -45,6 +45,9 @@ type Config struct {
 	// MaxPendingCalls limits the concurrent calls of Get, Put, Delete and Increment. Further ones fail with
 	// [ErrClientOverloaded]. The default is 250,000.
 	MaxPendingCalls int
+	// MaxCachedRoutes bounds the route cache. Above it, the least recently used routes are evicted. The default is
+	// 131,072.
+	MaxCachedRoutes int
 	// Logger receives lost connections and lost locks as warnings, and each failover at the debug level. By
 	// default, the client logs nothing.
 	Logger *slog.Logger
@@ -131,6 +134,9 @@ func (c *Config) complete() error {
 	if c.MaxPendingCalls < 0 {
 		return invalidArgument("MaxPendingCalls", "OUT_OF_RANGE", "Config.MaxPendingCalls must not be negative")
 	}
+	if c.MaxCachedRoutes < 0 {
+		return invalidArgument("MaxCachedRoutes", "OUT_OF_RANGE", "Config.MaxCachedRoutes must not be negative")
+	}
 	if c.Dialer == nil {
 		c.Dialer = func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -140,6 +146,7 @@ func (c *Config) complete() error {
 	c.Keyspace = cmp.Or(c.Keyspace, "default")
 	c.Timeout = cmp.Or(c.Timeout, timeoutDefault)
 	c.MaxPendingCalls = cmp.Or(c.MaxPendingCalls, pendingCallsDefault)
+	c.MaxCachedRoutes = cmp.Or(c.MaxCachedRoutes, cachedRoutesDefault)
 	return nil
 }
 

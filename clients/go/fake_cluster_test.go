@@ -94,6 +94,8 @@ type fakeCluster struct {
 	sessionMetadata chan metadata.MD
 	// foreignStore is the id of a store whose address belongs to another cluster, or 0.
 	foreignStore atomic.Uint64
+	// placementHook serves a call of placement in place of the default, if it returns true.
+	placementHook atomic.Pointer[func(method string, stream grpc.ServerStream) bool]
 }
 
 // fakeOp is an operation that has arrived on a batch stream.
@@ -175,6 +177,9 @@ func (c *fakeCluster) serve(storeID uint64) (address string) {
 }
 
 func (c *fakeCluster) servePlacement(method string, stream grpc.ServerStream) error {
+	if hook := c.placementHook.Load(); hook != nil && (*hook)(method, stream) {
+		return nil
+	}
 	switch method {
 	case "GetClusterInfo":
 		members := &kvpb.MemberList{Generation: new(uint64(3))}

@@ -1,7 +1,6 @@
 package skerry
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"sync/atomic"
@@ -14,13 +13,14 @@ import (
 // is created, the client replaces this object.
 type keyspace struct {
 	routeCache
-	id     uint32
-	isHash bool
-	client *Client
-	ctx    context.Context
-	close  context.CancelFunc
-	// lookups has sort keys whose routes are missing or suspect.
-	lookups chan []byte
+	id      uint32
+	isHash  bool
+	client  *Client
+	ctx     context.Context
+	close   context.CancelFunc
+	lookups lookupQueue
+	// isOnDemand is set while placement does not push the changes of routes.
+	isOnDemand atomic.Bool
 	// problem is the error of the latest lookup, or nil.
 	problem atomic.Pointer[Error]
 	// isDropped is set when a placement member has denied that the keyspace exists.
@@ -40,9 +40,10 @@ func (c *Client) openKeyspace(ctx context.Context, known *keyspace) (*keyspace, 
 		known.isDropped.Store(false)
 		return known, nil
 	}
-	k := &keyspace{routeCache: routeCache{session: &c.session}, id: id, client: c, lookups: make(chan []byte, queuedLookupsMax)}
+	k := &keyspace{routeCache: routeCache{session: &c.session, routesMax: c.config.MaxCachedRoutes}, id: id, client: c}
+	k.lookups.isDue = make(chan struct{}, 1)
 	k.isHash = response.GetKeyspace().GetPartitioning() == kvpb.Partitioning_PARTITIONING_HASH
-	if e := k.listRoutes(ctx, nil, initialRoutesMax); e != nil {
+	if _, e := k.listRoutes(ctx, &kvpb.ListRoutesRequest{Limit: k.listedShardsMax(), PartialLimit: initialRoutesMax}); e != nil {
 		return nil, e
 	}
 	k.ctx, k.close = context.WithCancel(c.ctx)
@@ -58,6 +59,9 @@ func (c *Client) openKeyspace(ctx context.Context, known *keyspace) (*keyspace, 
 	return k, nil
 }
 
+// listedShardsMax returns the number of shards up to which the client has all routes.
+func (k *keyspace) listedShardsMax() uint32 { return uint32(min(listedShardsMax, k.routesMax)) }
+
 // hashBytes is the room that an operation leaves before its key.
 const hashBytes = 2
 
@@ -68,44 +72,6 @@ func (k *keyspace) sortKey(buffer []byte) []byte {
 	}
 	binary.BigEndian.PutUint16(buffer, hashKey(buffer[hashBytes:]))
 	return buffer
-}
-
-// requestLookup updates the route of a sort key in the background. Operations do not wait for it, because the
-// cached route may be right while placement is unavailable.
-func (k *keyspace) requestLookup(key []byte) {
-	select {
-	case k.lookups <- bytes.Clone(key):
-	default:
-	}
-}
-
-func (k *keyspace) serveLookups() {
-	for {
-		select {
-		case <-k.ctx.Done():
-			return
-		case key := <-k.lookups:
-			ctx, cancel := context.WithTimeout(k.ctx, placementCallTimeout)
-			e := k.listRoutes(ctx, key, lookupRoutesMax)
-			cancel()
-			k.problem.Store(e)
-			if e != nil && e.Code == ErrKeyspaceNotFound {
-				k.isDropped.Store(true)
-			}
-			// During an election, every waiting operation requests lookups.
-			sleep(k.ctx, nil, retryDelayFirst)
-		}
-	}
-}
-
-func (k *keyspace) listRoutes(ctx context.Context, start []byte, limit uint32) *Error {
-	var page kvpb.ListRoutesResponse
-	request := &kvpb.ListRoutesRequest{ClusterId: k.client.clusterID, KeyspaceId: k.id, StartKey: start, Limit: limit}
-	e := k.client.placement.call(ctx, "ListRoutes", request, &page)
-	if e == nil {
-		k.applyRoutes(page.Routes, page.Stores)
-	}
-	return e
 }
 
 func (k *keyspace) applyRoutes(routes []*kvpb.ShardRoute, stores []*kvpb.Store) {
@@ -120,27 +86,28 @@ func (k *keyspace) watchRoutes() {
 	placement := k.client.placement
 	for retries := 0; k.ctx.Err() == nil; retries++ {
 		member, _ := placement.current()
-		if k.watchRoutesAt(member) {
+		hasDelivered, retryAfter := k.watchRoutesAt(member)
+		if hasDelivered {
 			retries = 0
 		}
 		placement.leave(member)
-		sleep(k.ctx, nil, backoffDelay(retries))
+		sleep(k.ctx, nil, max(backoffDelay(retries), retryAfter))
 	}
 }
 
 // watchRoutesAt returns when the stream fails, and says whether it delivered anything. The failure itself needs
 // no report: an operation that lacks a route requests a lookup, and reports the error of that.
-func (k *keyspace) watchRoutesAt(member *server) (hasDelivered bool) {
+func (k *keyspace) watchRoutesAt(member *server) (hasDelivered bool, retryAfter time.Duration) {
 	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
 	conn, err := member.connect(ctx, time.Now().Add(connectTimeout))
 	if err != nil {
-		return false
+		return false, 0
 	}
-	request := &kvpb.WatchRoutesRequest{ClusterId: k.client.clusterID, KeyspaceId: k.id}
+	request := &kvpb.WatchRoutesRequest{ClusterId: k.client.clusterID, KeyspaceId: k.id, ShardsMax: new(k.listedShardsMax())}
 	stream, err := conn.openStream(ctx, placementService+"WatchRoutes", request, false)
 	if err != nil {
-		return false
+		return false, 0
 	}
 	for ; ; hasDelivered = true {
 		var update kvpb.WatchRoutesResponse
@@ -148,9 +115,16 @@ func (k *keyspace) watchRoutesAt(member *server) (hasDelivered bool) {
 			if update.Error.GetKeyspaceNotFound() != nil {
 				k.isDropped.Store(true)
 			}
-			return hasDelivered
+			if update.Error.GetServerIsBusy() != nil {
+				k.isOnDemand.Store(true)
+			}
+			return hasDelivered, retryHint(update.Error)
 		}
 		k.client.placement.learn(update.MemberList)
+		k.shrink()
 		k.applyRoutes(update.Routes, update.Stores)
+		if update.InitialDone {
+			k.isOnDemand.Store(update.GetOnDemand())
+		}
 	}
 }

@@ -65,11 +65,19 @@ const (
 	// placementCallTimeout bounds a call to one placement member. It is long enough for an election.
 	placementCallTimeout = 3 * time.Second
 	placementMembersMax  = 32
-	// The routes that Connect reads before it returns, and those that one later lookup reads.
-	initialRoutesMax = 4096
-	lookupRoutesMax  = 64
-	// queuedLookupsMax bounds the waiting lookups. An operation whose lookup is dropped requests it again.
-	queuedLookupsMax = 16
+	// Up to listedShardsMax shards, the client has all routes. Of a larger keyspace, Connect reads only
+	// initialRoutesMax routes, which name enough stores for the Gateway service.
+	listedShardsMax  = 4096
+	initialRoutesMax = 32
+	// cachedRoutesDefault bounds the route cache. A full cache evicts one in evictedRoutesDivisor routes at once.
+	cachedRoutesDefault  = 131_072
+	evictedRoutesDivisor = 8
+	// lookupKeysMax bounds the keys of one request for routes, which then has at most 1 MiB.
+	lookupKeysMax = 256
+	// queuedLookupsMax bounds the keys that wait for a lookup. An operation whose key is dropped requests it again.
+	queuedLookupsMax = 4096
+	// stalledLookupTicks is how often a client that gets no route changes looks up shards that are slow to respond.
+	stalledLookupTicks = 5
 
 	// gatewayAttemptMin is the least time that a store gets for a call before the next store is tried.
 	gatewayAttemptMin = 2 * time.Second

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -112,6 +113,8 @@ type placementResponse interface{ GetError() *kvpb.Error }
 func (p *placement) call(ctx context.Context, method string, request any, response placementResponse) *Error {
 	problems := map[string]string{}
 	misconfigured := 0
+	// retryAfter is the longest pause that a busy member has asked for in the current round.
+	var retryAfter time.Duration
 	for failures := 1; ctx.Err() == nil && p.ctx.Err() == nil; failures++ {
 		member, count := p.current()
 		e, isMisconfigured := callMember(ctx, member, method, request, response)
@@ -131,8 +134,12 @@ func (p *placement) call(ctx context.Context, method string, request any, respon
 			return e
 		}
 		p.leave(member)
+		if e.Code == ErrServerBusy {
+			retryAfter = max(retryAfter, retryHint(response.GetError()))
+		}
 		if failures%count == 0 {
-			sleep(ctx, p.ctx.Done(), backoffDelay(failures/count-1))
+			sleep(ctx, p.ctx.Done(), max(backoffDelay(failures/count-1), retryAfter))
+			retryAfter = 0
 		}
 	}
 	if p.ctx.Err() != nil {

@@ -123,6 +123,12 @@ func backoffDelay(retries int) time.Duration {
 }
 
 // sleep returns early if ctx ends or done is closed.
+// retryHint returns how long a busy server has asked to be left alone, with jitter. It is 0 for other replies.
+func retryHint(reply *kvpb.Error) time.Duration {
+	retryAfter := time.Duration(reply.GetServerIsBusy().GetRetryAfterMs()) * time.Millisecond
+	return retryAfter + rand.N(retryAfter/4+1)
+}
+
 func sleep(ctx context.Context, done <-chan struct{}, duration time.Duration) {
 	select {
 	case <-time.After(duration):

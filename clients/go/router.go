@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -128,7 +127,7 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 			if !op.mayBeApplied && time.Until(op.deadline) <= retryAfter {
 				return f.toError()
 			}
-			delay = max(delay, retryAfter+rand.N(retryAfter/4+1))
+			delay = max(delay, retryHint(f.reply))
 		}
 		sleep(ctx, c.ctx.Done(), min(delay, time.Until(op.deadline)))
 		redirects, backoffs = 0, backoffs+1
@@ -184,7 +183,9 @@ func (c *Client) openSession(ctx context.Context) (uint64, *Error) {
 // attempt sends the operation to the store that should serve it. The result is nil if it has succeeded.
 func (c *Client) attempt(ctx context.Context, op *operation, now time.Time) *failure {
 	for {
-		op.route = op.keyspace.find(op.sortKey)
+		if op.route = op.keyspace.find(op.sortKey); op.route == nil {
+			op.route, now = op.keyspace.fetchRoute(ctx, op.sortKey, op.deadline), time.Now()
+		}
 		if op.route == nil || op.mutation == nil || c.session.beginAttempt(&op.ticket, op.route.writes, now) {
 			break
 		}

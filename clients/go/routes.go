@@ -2,9 +2,11 @@ package skerry
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"skerry/internal/pb/kvpb"
 )
@@ -25,6 +27,8 @@ type route struct {
 	leader, term uint64
 	// writes is shared by all routes with this shard and version.
 	writes *shardWrites
+	// lastUse is the cache's clock when the route was last used. The copies of a route share it.
+	lastUse *atomic.Uint64
 }
 
 func (r *route) hasEpochOf(other *route) bool {
@@ -34,9 +38,12 @@ func (r *route) hasEpochOf(other *route) bool {
 // routeCache has a keyspace's shards as sorted, disjoint ranges. Updates come from lookups, pushed changes and
 // error responses in any order, so an older epoch or term never replaces a newer one.
 type routeCache struct {
-	session *session
-	mutex   sync.RWMutex
-	routes  []*route
+	session   *session
+	routesMax int
+	mutex     sync.RWMutex
+	routes    []*route
+	// clock advances when a route is added, so that a warm cache does not write at each use.
+	clock uint64
 }
 
 // find returns the route of a sort key, or nil.
@@ -44,7 +51,11 @@ func (c *routeCache) find(key []byte) *route {
 	c.mutex.RLock()
 	defer c.mutex.RUnlock()
 	if i := c.firstEndingAfter(key); i < len(c.routes) && bytes.Compare(c.routes[i].start, key) <= 0 {
-		return c.routes[i]
+		r := c.routes[i]
+		if r.lastUse.Load() != c.clock {
+			r.lastUse.Store(c.clock)
+		}
+		return r
 	}
 	return nil
 }
@@ -92,7 +103,29 @@ func (c *routeCache) applyShard(shard *kvpb.Shard) {
 			c.session.retire(old.writes)
 		}
 	}
+	c.clock++
+	fresh.lastUse = new(atomic.Uint64)
+	fresh.lastUse.Store(c.clock)
 	c.routes = slices.Replace(c.routes, from, to, fresh)
+}
+
+// shrink evicts the least recently used routes of a full cache. It is called before routes are added, so that
+// the operations that have waited for those find them. An operation in flight keeps its route, and the session
+// keeps its writes.
+func (c *routeCache) shrink() {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if len(c.routes) <= c.routesMax {
+		return
+	}
+	byUse := slices.Clone(c.routes)
+	slices.SortFunc(byUse, func(a, b *route) int { return cmp.Compare(a.lastUse.Load(), b.lastUse.Load()) })
+	evicted := map[*route]bool{}
+	for _, r := range byUse[:len(byUse)-c.routesMax+c.routesMax/evictedRoutesDivisor] {
+		evicted[r] = true
+		c.session.retire(r.writes)
+	}
+	c.routes = slices.DeleteFunc(c.routes, func(r *route) bool { return evicted[r] })
 }
 
 func (c *routeCache) applyRoute(r *kvpb.ShardRoute) {

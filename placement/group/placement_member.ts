@@ -83,6 +83,8 @@ export interface PlacementMemberOptions {
   readonly insecure?: boolean;
   /** Returns the expiry of this server's certificate (Unix time in ms) if its renewal is overdue, or 0. */
   readonly certificateExpiresAtMs?: () => number;
+  /** Whether the process can serve more than the least number of watchers. The default is false. */
+  readonly hasSpareCapacity?: () => boolean;
   /** Called when the disk or engine fails or an invariant is violated. The process must exit. */
   readonly fatal: (error: Error) => void;
   /** Called when this member has been permanently removed from the group. The process must exit. */
@@ -142,6 +144,7 @@ export class PlacementMember {
       () => machine.state,
       this.leaders,
       () => this.memberList(),
+      options.hasSpareCapacity,
     );
     this.waiters = new Waiters(runtime);
     this.paced = new PacedWork(runtime);

@@ -1,10 +1,13 @@
-import type { Runtime } from '../../src/base/runtime.js';
+import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import type { ShardRoute } from '../../src/net/gen/skerry/v1/meta.js';
 import type { WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
 import type { LeaderTable } from '../view/leader_table.js';
-import { routesPerFrameMax, watcherBacklogMax, watchersMax } from '../limits.js';
+import * as limits from '../limits.js';
 import { buildRoute, storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import type { ShardRecord } from '../state/state_records.js';
+import { ListingPage } from './route_listing.js';
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 
 /** The output stream of a watcher. */
@@ -27,8 +30,13 @@ interface WatcherState {
   /** True for another member's mirror, which only the leader serves. */
   readonly mirror: boolean;
   readonly sink: WatchSink;
-  /** The remainder of the initial listing, or null once it is complete. */
-  listing: IterableIterator<number> | null;
+  /** While the keyspace has more shards than this, the watcher gets no routes. */
+  readonly shardsMax: number;
+  isOnDemand: boolean;
+  /** True until the watcher has been told of a change of `isOnDemand`. */
+  modeDue: boolean;
+  /** The next page of the listing, or null once the listing is complete. */
+  page: ListingPage | null;
   readonly dirtyShards: Set<number>;
   readonly dirtyStores: Set<number>;
   /** True until the watcher has been sent the current list of placement members. */
@@ -37,61 +45,110 @@ interface WatcherState {
   closed: boolean;
 }
 
+/** A listing that the watchers of a keyspace share if they subscribe at about the same time. */
+interface SharedListing {
+  readonly first: ListingPage;
+  /** The shards that have changed since it began. A watcher gets their routes after the listing. */
+  readonly changed: Set<number>;
+  readonly expiry: TimerHandle;
+}
+
 /**
  * Streams routes to watchers: first a full listing, then the changes, once per event-loop iteration. The
  * backlog of a slow watcher is a set of shard ids rather than a queue of frames, so several changes of one
- * shard are coalesced.
+ * shard are coalesced. A watcher that fetches the routes of a large keyspace on demand gets only the stores
+ * and the members.
+ *
+ * Watchers take turns, and one iteration sends a limited number of routes, so that Raft and pings keep
+ * running when all clients reconnect.
  */
 export class RouteFeed {
   readonly #watchers = new Set<WatcherState>();
-  #flushPending = false;
+  /** The watchers that get routes, by keyspace. */
+  readonly #subscribers = new Map<number, Set<WatcherState>>();
+  readonly #listings = new Map<number, SharedListing>();
+  /** The watchers that may have a frame to send, in the order of their turns. */
+  readonly #ready = new Set<WatcherState>();
+  /** The routes that may still be sent in this iteration. */
+  #budget = limits.routesPerTurnMax;
+  #isTurnScheduled = false;
+  #hasChanges = false;
+  /** When the watcher that was rejected last should retry. */
+  #lastRetryMs = 0;
   readonly #runtime: Runtime;
   readonly #state: () => ClusterState;
   readonly #leaders: LeaderTable;
   readonly #memberList: () => MemberList;
+  readonly #hasSpareCapacity: () => boolean;
 
-  constructor(runtime: Runtime, state: () => ClusterState, leaders: LeaderTable, memberList: () => MemberList) {
+  constructor(
+    runtime: Runtime,
+    state: () => ClusterState,
+    leaders: LeaderTable,
+    memberList: () => MemberList,
+    hasSpareCapacity = (): boolean => false,
+  ) {
     this.#runtime = runtime;
     this.#state = state;
     this.#leaders = leaders;
     this.#memberList = memberList;
+    this.#hasSpareCapacity = hasSpareCapacity;
   }
 
   get size(): number {
     return this.#watchers.size;
   }
 
-  /** Returns null if there are too many watchers. */
-  watch(keyspaceId: number, mirror: boolean, sink: WatchSink): Watcher | null {
-    if (this.#watchers.size >= watchersMax) return null;
-    const state = this.#state();
-    const ids = [...state.shards.all()]
-      .filter((s) => keyspaceId === 0 || s.keyspaceId === keyspaceId)
-      .map((s) => s.shardId);
+  /** Returns null if there are too many watchers. Mirrors need no spare capacity. */
+  watch(keyspaceId: number, mirror: boolean, sink: WatchSink, shardsMax = Infinity): Watcher | null {
+    const { size } = this.#watchers;
+    if (size >= limits.watchersMax || (size >= limits.watchersMin && !mirror && !this.#hasSpareCapacity())) return null;
     const watcher: WatcherState = {
       keyspaceId,
       mirror,
       sink,
-      listing: ids.values(),
+      shardsMax,
+      isOnDemand: false,
+      modeDue: false,
+      page: null,
       dirtyShards: new Set(),
-      dirtyStores: new Set([...state.stores.all()].map((s) => s.storeId)),
+      dirtyStores: new Set([...this.#state().stores.all()].map((s) => s.storeId)),
       membersDue: true,
       blocked: false,
       closed: false,
     };
     this.#watchers.add(watcher);
-    this.#pump(watcher);
+    this.#review(watcher);
+    if (!watcher.closed && !watcher.isOnDemand) this.#beginListing(watcher);
+    this.#send();
     return {
       drained: () => {
         watcher.blocked = false;
-        this.#pump(watcher);
+        this.#review(watcher);
+        this.#send();
       },
       close: () => this.#close(watcher),
     };
   }
 
+  /** Returns when a rejected watcher should retry, in milliseconds. It grows with the number of them. */
+  nextRetryDelayMs(): number {
+    const { firstMs, stepMs, maxMs } = limits.watcherRetryDelays;
+    const nowMs = this.#runtime.nowMs();
+    const delayMs = Math.min(maxMs, Math.max(firstMs, this.#lastRetryMs + stepMs - nowMs));
+    this.#lastRetryMs = nowMs + delayMs;
+    return Math.round(delayMs);
+  }
+
   routeChanged(shardId: number): void {
-    for (const watcher of this.#watchers) watcher.dirtyShards.add(shardId);
+    for (const watcher of this.#subscribers.get(0) ?? []) watcher.dirtyShards.add(shardId);
+    // The route of a shard that was merged away is replaced by that of its neighbor.
+    const keyspaceId = this.#state().shards.get(shardId)?.keyspaceId;
+    if (keyspaceId !== undefined) {
+      for (const watcher of this.#subscribers.get(keyspaceId) ?? []) watcher.dirtyShards.add(shardId);
+      const changes = this.#listings.get(keyspaceId)?.changed.add(shardId).size ?? 0;
+      if (changes > limits.sharedListingChangesMax) this.#stopSharing(keyspaceId);
+    }
     this.#scheduleFlush();
   }
 
@@ -111,6 +168,7 @@ export class RouteFeed {
 
   /** Closes all streams. The watchers must subscribe again, because any route may have changed. */
   endAll(): void {
+    for (const keyspaceId of [...this.#listings.keys()]) this.#stopSharing(keyspaceId);
     for (const watcher of [...this.#watchers]) this.#end(watcher);
   }
 
@@ -120,83 +178,135 @@ export class RouteFeed {
   }
 
   #scheduleFlush(): void {
-    if (this.#flushPending || this.#watchers.size === 0) return;
-    this.#flushPending = true;
+    if (this.#watchers.size === 0) return;
+    this.#hasChanges = true;
+    this.#scheduleTurn();
+  }
+
+  #scheduleTurn(): void {
+    if (this.#isTurnScheduled) return;
+    this.#isTurnScheduled = true;
     this.#runtime.nextTurn(() => {
-      this.#flushPending = false;
-      for (const watcher of [...this.#watchers]) this.#pump(watcher);
+      this.#isTurnScheduled = false;
+      this.#budget = limits.routesPerTurnMax;
+      if (this.#hasChanges) for (const watcher of this.#watchers) this.#review(watcher);
+      this.#hasChanges = false;
+      this.#send();
     });
   }
 
-  #pump(watcher: WatcherState): void {
-    const { keyspaceId } = watcher;
-    if (!watcher.closed && this.#state().wasDropped(keyspaceId)) {
+  /** Ends a watcher that cannot continue, adapts it to the size of its keyspace, and queues it. */
+  #review(watcher: WatcherState): void {
+    if (watcher.closed) return;
+    const { keyspaceId, shardsMax } = watcher;
+    const state = this.#state();
+    if (state.wasDropped(keyspaceId)) {
       const error = keyspaceNotFound('', keyspaceId);
       watcher.sink.write({ error, routes: [], stores: [], initialDone: false, memberList: undefined });
       this.#end(watcher);
       return;
     }
-    if (watcher.dirtyShards.size > watcherBacklogMax) {
+    if (watcher.dirtyShards.size > limits.watcherBacklogMax) {
       this.#end(watcher);
       return;
     }
-    while (!watcher.closed && !watcher.blocked) {
-      const frame =
-        watcher.listing === null ? this.#changes(watcher) : this.#buildListingFrame(watcher, watcher.listing);
-      if (frame === null) return;
-      watcher.blocked = !watcher.sink.write(frame);
+    // The two thresholds differ, so that splits and merges around one of them do not repeat the listing.
+    const isLarge = state.shards.countShards(keyspaceId) > (watcher.isOnDemand ? shardsMax / 2 : shardsMax);
+    if (isLarge !== watcher.isOnDemand) {
+      watcher.isOnDemand = isLarge;
+      watcher.modeDue = true;
+      if (isLarge) this.#unsubscribe(watcher);
+      else this.#beginListing(watcher);
     }
+    if (!watcher.blocked && hasPending(watcher)) this.#ready.add(watcher);
   }
 
-  #buildListingFrame(watcher: WatcherState, rest: IterableIterator<number>): WatchRoutesResponse {
-    const ids: number[] = [];
-    let initialDone = false;
-    while (ids.length < routesPerFrameMax) {
-      const next = rest.next();
-      if (next.done === true) {
-        initialDone = true;
-        watcher.listing = null;
-        break;
-      }
-      // The listing contains the shard's current route, so an earlier change need not be sent.
-      watcher.dirtyShards.delete(next.value);
-      ids.push(next.value);
+  #beginListing(watcher: WatcherState): void {
+    const { keyspaceId } = watcher;
+    const { shards } = this.#state();
+    this.#subscribers.set(keyspaceId, (this.#subscribers.get(keyspaceId) ?? new Set<WatcherState>()).add(watcher));
+    let shared = this.#listings.get(keyspaceId);
+    if (shared === undefined && shards.countShards(keyspaceId) > limits.routesPerFrameMax) {
+      const expiry = this.#runtime.after(limits.sharedListingMs, () => this.#stopSharing(keyspaceId));
+      shared = { first: ListingPage.first(shards, keyspaceId), changed: new Set(), expiry };
+      this.#listings.set(keyspaceId, shared);
     }
-    return this.#frame(watcher, ids, initialDone);
+    watcher.page = shared?.first ?? ListingPage.first(shards, keyspaceId);
+    for (const shardId of shared?.changed ?? []) watcher.dirtyShards.add(shardId);
   }
 
-  #changes(watcher: WatcherState): WatchRoutesResponse | null {
-    if (watcher.dirtyShards.size === 0 && watcher.dirtyStores.size === 0 && !watcher.membersDue) return null;
-    const ids: number[] = [];
-    for (const shardId of watcher.dirtyShards) {
-      if (ids.length === routesPerFrameMax) break;
-      ids.push(shardId);
-    }
-    for (const shardId of ids) watcher.dirtyShards.delete(shardId);
-    const frame = this.#frame(watcher, ids, false);
-    // The frame is empty if none of the changes concerns this watcher's keyspace.
-    const isEmpty = frame.routes.length === 0 && frame.stores.length === 0 && frame.memberList === undefined;
-    return isEmpty ? this.#changes(watcher) : frame;
+  #stopSharing(keyspaceId: number): void {
+    this.#listings.get(keyspaceId)?.expiry.cancel();
+    this.#listings.delete(keyspaceId);
   }
 
-  #frame(watcher: WatcherState, shardIds: readonly number[], initialDone: boolean): WatchRoutesResponse {
+  #unsubscribe(watcher: WatcherState): void {
+    const subscribers = this.#subscribers.get(watcher.keyspaceId);
+    subscribers?.delete(watcher);
+    if (subscribers?.size === 0) this.#subscribers.delete(watcher.keyspaceId);
+    watcher.page = null;
+    watcher.dirtyShards.clear();
+  }
+
+  /** Sends one frame to each ready watcher in turn, until the budget of this iteration is used up. */
+  #send(): void {
+    for (const watcher of this.#ready) {
+      if (this.#budget <= 0) break;
+      this.#ready.delete(watcher);
+      const frame = this.#nextFrame(watcher);
+      if (frame !== null) watcher.blocked = !watcher.sink.write(frame);
+      if (!watcher.closed && !watcher.blocked && hasPending(watcher)) this.#ready.add(watcher);
+    }
+    if (this.#budget < limits.routesPerTurnMax) this.#scheduleTurn();
+  }
+
+  /** Returns null if none of the pending changes is visible to the watcher. */
+  #nextFrame(watcher: WatcherState): WatchRoutesResponse | null {
+    const frame = watcher.page === null ? this.#takeChanges(watcher) : this.#takePage(watcher, watcher.page);
+    this.#budget -= limits.frameCostRoutes + watcher.dirtyStores.size;
+    if (watcher.dirtyStores.size === 0 && !watcher.membersDue && !watcher.modeDue) {
+      return frame.routes.length > 0 || frame.initialDone ? frame : null;
+    }
     const state = this.#state();
-    const memberList = watcher.membersDue ? this.#memberList() : undefined;
-    watcher.membersDue = false;
-    const frame: WatchRoutesResponse = { error: undefined, routes: [], stores: [], initialDone, memberList };
-    for (const shardId of shardIds) {
-      const shard = state.shards.get(shardId);
-      if (shard === undefined || (watcher.keyspaceId !== 0 && shard.keyspaceId !== watcher.keyspaceId)) continue;
-      // Shards of a keyspace in planning are not visible yet.
-      if (state.keyspaces.get(shard.keyspaceId)?.phase !== 'planning')
-        frame.routes.push(buildRoute(shard, this.#leaders));
-    }
-    for (const storeId of watcher.dirtyStores) {
-      const store = state.stores.get(storeId);
-      if (store !== undefined) frame.stores.push(storeToWire(store, state, null));
+    const stores = [...watcher.dirtyStores].flatMap((storeId) => state.stores.get(storeId) ?? []);
+    const own = { ...frame, stores: stores.map((store) => storeToWire(store, state, null)) };
+    if (watcher.membersDue) own.memberList = this.#memberList();
+    if (watcher.modeDue) {
+      own.onDemand = watcher.isOnDemand;
+      own.initialDone ||= watcher.isOnDemand;
     }
     watcher.dirtyStores.clear();
+    watcher.membersDue = watcher.modeDue = false;
+    return own;
+  }
+
+  #takePage(watcher: WatcherState, page: ListingPage): WatchRoutesResponse {
+    const isShared = page.isBuilt && !watcher.membersDue && watcher.dirtyStores.size === 0;
+    const frame = page.read((shards) => this.#toRoutes(shards));
+    this.#budget -= frame.routes.length * (isShared ? limits.sharedRouteCost : 1);
+    watcher.page = page.next;
     return frame;
+  }
+
+  #takeChanges({ dirtyShards }: WatcherState): WatchRoutesResponse {
+    const table = this.#state().shards;
+    const shards: ShardRecord[] = [];
+    for (const shardId of dirtyShards) {
+      if (shards.length === limits.routesPerFrameMax) break;
+      dirtyShards.delete(shardId);
+      const shard = table.get(shardId);
+      if (shard !== undefined) shards.push(shard);
+    }
+    this.#budget -= shards.length;
+    return { error: undefined, routes: this.#toRoutes(shards), stores: [], initialDone: false, memberList: undefined };
+  }
+
+  /** The shards of a keyspace in planning are not visible yet. */
+  #toRoutes(shards: readonly ShardRecord[]): ShardRoute[] {
+    const { keyspaces } = this.#state();
+    return shards
+      .filter(({ keyspaceId }) => keyspaces.get(keyspaceId)?.phase !== 'planning')
+      .map((shard) => buildRoute(shard, this.#leaders));
   }
 
   #end(watcher: WatcherState): void {
@@ -207,5 +317,11 @@ export class RouteFeed {
   #close(watcher: WatcherState): void {
     watcher.closed = true;
     this.#watchers.delete(watcher);
+    this.#ready.delete(watcher);
+    this.#unsubscribe(watcher);
   }
+}
+
+function hasPending({ page, dirtyShards, dirtyStores, membersDue, modeDue }: WatcherState): boolean {
+  return page !== null || dirtyShards.size > 0 || dirtyStores.size > 0 || membersDue || modeDue;
 }

@@ -11,9 +11,7 @@ import {
   failedPrecondition,
   type TypedError,
 } from '../../src/model/wire_errors.js';
-import type { ShardRoute, Store } from '../../src/net/gen/skerry/v1/meta.js';
 import type {
-  ListRoutesRequest,
   PlacementServer,
   StoreSessionRequest,
   StoreSessionResponse,
@@ -22,7 +20,7 @@ import type {
 } from '../../src/net/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
 import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
-import { firstVersionWaitMs, idsPerCallMax, routesPerPageDefault, routesPerPageMax } from '../limits.js';
+import { firstVersionWaitMs, idsPerCallMax } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
@@ -44,6 +42,7 @@ import {
   findVersionError,
   storeVersions,
 } from './store_checks.js';
+import { listRoutes, listStores } from './route_pages.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
 function keyspaceRestoring(name: string): TypedError {
@@ -116,9 +115,12 @@ export function placementService(member: PlacementMember): PlacementServer {
       // One half of a split has not been reported yet. The caller retries.
       if (shard === undefined) throw new TypedFailure(shardNotFound(0));
       const route = buildRoute(shard, member.leaders);
-      return { route, stores: listStores(member, [route]) };
+      return { route, stores: listStores(member.state, [route]) };
     }),
-    listRoutes: local(member, methods.listRoutes, (request, ctx) => listRoutes(request, ctx)),
+    listRoutes: local(member, methods.listRoutes, async (request, ctx) => {
+      await requireKeyspace(ctx, request.keyspaceId);
+      return listRoutes(member.state, member.leaders, request);
+    }),
     getShardById: local(member, methods.getShardById, async (request, ctx) => {
       checkGeneration(member, request);
       const { shardId, keyspaceId, startKey } = request;
@@ -191,37 +193,11 @@ async function requireKeyspace(ctx: UnaryContext, keyspaceId: number): Promise<v
   if (found === undefined) throw new TypedFailure(keyspaceNotFound('', keyspaceId));
 }
 
-async function listRoutes(
-  request: ListRoutesRequest,
-  ctx: UnaryContext,
-): Promise<{ routes: ShardRoute[]; stores: Store[]; more: boolean }> {
-  const { member } = ctx;
-  await requireKeyspace(ctx, request.keyspaceId);
-  const limit = request.limit === 0 ? routesPerPageDefault : Math.min(request.limit, routesPerPageMax);
-  const routes: ShardRoute[] = [];
-  let more = false;
-  for (const shard of member.state.shards.in(request.keyspaceId, request.startKey, request.endKey)) {
-    more = routes.length === limit;
-    if (more) break;
-    routes.push(buildRoute(shard, member.leaders));
-  }
-  return { routes, stores: listStores(member, routes), more };
-}
-
-/** The stores that hold the shards of these routes. */
-function listStores(member: PlacementMember, routes: readonly ShardRoute[]): Store[] {
-  const ids = new Set(routes.flatMap((route) => route.shard?.replicas.map((r) => r.storeId) ?? []));
-  return [...ids].flatMap((id) => {
-    const store = member.state.stores.get(id);
-    return store === undefined ? [] : [storeToWire(store, member.state, null)];
-  });
-}
-
 function watchRoutes(
   member: PlacementMember,
   call: ServerWritableStream<WatchRoutesRequest, WatchRoutesResponse>,
 ): void {
-  const { clusterId, keyspaceId } = call.request;
+  const { clusterId, keyspaceId, shardsMax } = call.request;
   const mirror = isForwarded(call);
   // A mirror receives all routes on behalf of another member's watchers, so it is authorized as a server
   // call.
@@ -240,9 +216,9 @@ function watchRoutes(
     end: () => call.end(),
     isStillAuthorized: () => denied() === null,
   };
-  const watcher = rejection === null ? member.feed.watch(keyspaceId, mirror, sink) : null;
+  const watcher = rejection === null ? member.feed.watch(keyspaceId, mirror, sink, shardsMax) : null;
   if (watcher === null) {
-    const error = rejection ?? serverIsBusy('placement.watchers', 1_000);
+    const error = rejection ?? serverIsBusy('placement.watchers', member.feed.nextRetryDelayMs());
     call.write({ error, routes: [], stores: [], initialDone: false, memberList: undefined });
     call.end();
     return;

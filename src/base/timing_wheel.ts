@@ -74,11 +74,16 @@ export class TimingWheel<T extends WheelEntry> {
     }
   }
 
-  clear(): T[] {
+  list(): T[] {
     const all: T[] = [];
     for (const head of this.#heads) {
       for (let entry = head; entry !== null; entry = entry.wheelNext) all.push(entry as T);
     }
+    return all;
+  }
+
+  clear(): T[] {
+    const all = this.list();
     for (const entry of all) this.remove(entry);
     return all;
   }

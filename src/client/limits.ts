@@ -200,7 +200,18 @@ export const resolveBatchKeysMax: number = 1_024;
 export const forgetDelayMs = 100;
 /** The batch size of a range deletion that has to scan for its keys. */
 export const deletedKeysMax = 1_000;
-export const routesPageMax = 4_096;
+/** The routes in one page from placement. A larger page would block the member's event loop. */
+export const routesPageMax = 1_024;
+/** The keys in one lookup of routes. With the longest keys, the request has 2 MiB. */
+export const lookupKeysMax = 256;
+/** Up to this many shards, a client gets all routes of its keyspace, which is about 400 KiB. */
+export const listedShardsMax = 4_096;
+/** The routes that a client caches. Each takes about 600 bytes. */
+export const cachedRoutesMax = 131_072;
+/** A full cache evicts this share of its routes at once, so that the cost per route is constant. */
+export const evictedRoutesShare = 1 / 8;
+/** How often a client that gets no route changes looks up the shards that are slow to respond. */
+export const stalledLookupMs = 500;
 /** The page size of the admin shard list. A page of 10,000 shards would block the member's event loop. */
 export const shardsPageMax = 1_000;
 export const metadataPageMax = 256;

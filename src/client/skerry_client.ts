@@ -29,6 +29,7 @@ export class SkerryClient {
   /** The closed revisions and the change log of the keyspace. */
   readonly history: KeyspaceHistory;
   readonly #client: KeyspaceClient;
+  #hasWarned = false;
 
   /** @internal Use connect(). */
   constructor(client: KeyspaceClient) {
@@ -165,8 +166,18 @@ export class SkerryClient {
     return this.#client.count(options);
   }
 
-  /** Returns the cached shards of the keyspace, in key order. */
+  /**
+   * Returns the cached shards of the keyspace, in key order. If the keyspace has more than `listedShards`
+   * shards, these are only the ones that the client has used, and the first call emits a process warning.
+   */
   shards(): readonly KnownShard[] {
+    if (this.#client.isOnDemand && !this.#hasWarned) {
+      this.#hasWarned = true;
+      const remedy = 'use AdminClient.listShards(), or connect with listedShards: Infinity';
+      process.emitWarning(`shards() returns only the shards that this client has used: ${remedy}`, {
+        code: 'SKERRY_PARTIAL_SHARDS',
+      });
+    }
     return this.#client.shards();
   }
 

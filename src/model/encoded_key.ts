@@ -106,3 +106,9 @@ export function hashSplitKeys(shards: number): Buffer[] {
   }
   return keys;
 }
+
+/** Returns the rest of a span from a key on, or null if nothing is left. An empty key means the end. */
+export function spanFrom(key: Buffer, { endKey }: KeySpan): KeySpan | null {
+  const isOver = key.length === 0 || (endKey.length > 0 && key.compare(endKey) >= 0);
+  return isOver ? null : { startKey: Buffer.from(key), endKey };
+}

@@ -10,7 +10,8 @@ import {
   routesPerFrameMax,
   sessionBacklogMax,
   watcherBacklogMax,
-  watchersMax,
+  watchersMin,
+  routesPerTurnMax,
 } from '../../placement/limits.js';
 import { CatalogFeed } from '../../placement/leader/catalog_feed.js';
 import { RouteFeed } from '../../placement/leader/route_feed.js';
@@ -28,7 +29,7 @@ function turns(): { runtime: Runtime; turn: () => void } {
     nowMs: () => 0,
     wallMs: () => 0,
     nextTurn: (fn) => void queue.push(fn),
-    after: unused,
+    after: () => ({ cancel: () => undefined }),
     every: unused,
     random: unused,
   };
@@ -167,11 +168,62 @@ t.test('rejects watchers above the limit, and closes mirrors when leadership is 
   const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
   const mirror = new Sink();
   feed.watch(0, true, mirror);
-  for (let i = 1; i < watchersMax; i++) feed.watch(0, false, new Sink());
+  for (let i = 1; i < watchersMin; i++) feed.watch(0, false, new Sink());
   t.equal(feed.watch(0, false, new Sink()), null);
   feed.endMirrors();
   t.ok(mirror.ended);
-  t.equal(feed.size, watchersMax - 1);
+  t.equal(feed.size, watchersMin - 1);
+});
+
+t.test('accepts more watchers while the member has capacity, and spreads the retries of the others', async (t) => {
+  const state = stateWith(1);
+  let hasCapacity = true;
+  const feed = new RouteFeed(
+    turns().runtime,
+    () => state,
+    new LeaderTable(),
+    noMembers,
+    () => hasCapacity,
+  );
+  for (let i = 0; i <= watchersMin; i++) feed.watch(1, false, new Sink());
+  t.equal(feed.size, watchersMin + 1);
+  hasCapacity = false;
+  t.equal(feed.watch(1, false, new Sink()), null);
+  const delays = Array.from({ length: 10_000 }, () => feed.nextRetryDelayMs());
+  t.strictSame([delays[0], delays[200], delays.at(-1)], [1_000, 2_000, 30_000]);
+});
+
+t.test('sends no routes while the keyspace is above the limit of a watcher', async (t) => {
+  const { runtime, turn } = turns();
+  const state = stateWith(5);
+  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const sink = new Sink();
+  feed.watch(1, false, sink, 4);
+  t.match(sink.frames.splice(0), [{ onDemand: true, initialDone: true, routes: { length: 0 } }]);
+  for (const shardId of [5, 4, 3]) {
+    t.equal(sink.frames.length, 0);
+    state.shards.drop(state.shards.find(shardId));
+    feed.routeChanged(1);
+    turn();
+  }
+  t.match(sink.frames, [{ onDemand: false, initialDone: true }]);
+  t.strictSame(sink.routes(), [1, 2]);
+});
+
+t.test('shares a large listing, sends it in slices, and adds the changes since it began', async (t) => {
+  const { runtime, turn } = turns();
+  const shards = 2 * routesPerTurnMax;
+  const state = stateWith(shards);
+  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const [first, second] = [new Sink(), new Sink()];
+  feed.watch(1, false, first);
+  t.equal(first.frames.length, routesPerTurnMax / routesPerFrameMax);
+  feed.routeChanged(7);
+  feed.watch(1, false, second);
+  for (let i = 0; i < 10; i++) turn();
+  t.equal(second.frames[1], first.frames[1]);
+  const expected = [...Array.from({ length: shards }, (_, at) => at + 1), 7].join();
+  t.strictSame([first.routes().join() === expected, second.routes().join() === expected], [true, true]);
 });
 
 class SessionSinkStub {

@@ -185,6 +185,9 @@ class Simulation {
     await this.#cluster.begin(keyspaceOf(focusedPlanOf(this.#seed, this.#options)));
     // The other seeds verify that nothing depends on authentication.
     if (this.#seed % 4 === 3) await this.#cluster.requireAccess();
+    // Clients then fetch routes on demand, and evict them all the time.
+    if (this.#seed % 5 === 1 && this.#seed > 1)
+      this.#cluster.environment.routeLimits = { listedShards: 1, cachedRoutes: 1 };
     await this.#historyReaders.begin();
     await this.#faults.begin();
     this.#historyReaders.start();

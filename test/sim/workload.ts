@@ -258,6 +258,7 @@ export class SimClient {
           runtime: this.runtime,
           dial: net.rpc.dial(this.name, this.runtime),
           token: this.#around.token,
+          ...this.#around.routeLimits,
         });
       } catch (error) {
         if (!(error instanceof SkerryError) || !error.retryable) throw error;

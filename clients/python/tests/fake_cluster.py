@@ -40,6 +40,7 @@ class FakeCluster:
     def __init__(self) -> None:
         self.shards = [shard(1, b"", b"m"), shard(2, b"m", b"")]
         self.generation = 0
+        self.list_routes: Callable[[kv.ListRoutesRequest], kv.ListRoutesResponse] = lambda _: self.page(self.shards)
         self.probe_error = kv.Error(invalid_argument=kv.InvalidArgument())
         self.health_checks: asyncio.Queue[str] = asyncio.Queue()
         self.is_responsive: Callable[[str], bool] = lambda _: True
@@ -72,10 +73,14 @@ class FakeCluster:
     def break_stream(self) -> None:
         self._batch.send(grpc.StatusCode.UNAVAILABLE)
 
-    def _placement(self, respond: Callable[[], Any]) -> Any:
-        async def handle(_: bytes, context: Any) -> Any:
+    def page(self, shards: list[kv.Shard], more: bool = False) -> kv.ListRoutesResponse:
+        routes = [kv.ShardRoute(shard=one, leader_store_id=1, term=1) for one in shards]
+        return kv.ListRoutesResponse(routes=routes, stores=[kv.Store(store_id=1, address=self.address)], more=more)
+
+    def _placement(self, respond: Callable[[bytes], Any]) -> Any:
+        async def handle(request: bytes, context: Any) -> Any:
             self.placement_metadata = dict(context.invocation_metadata())
-            return respond().SerializeToString()
+            return respond(request).SerializeToString()
 
         return grpc.unary_unary_rpc_method_handler(handle)
 
@@ -123,16 +128,13 @@ class FakeCluster:
 
     async def __aenter__(self) -> "FakeCluster":
         keyspace = kv.Keyspace(keyspace_id=1, partitioning=kv.PARTITIONING_RANGE)
-        stores = [kv.Store(store_id=1, address=self.address)]
-        placement = {
-            "GetClusterInfo": lambda: kv.GetClusterInfoResponse(
+        placement: dict[str, Callable[[bytes], Any]] = {
+            "GetClusterInfo": lambda _: kv.GetClusterInfoResponse(
                 cluster_id=1, member_list=kv.MemberList(generation=self.generation)
             ),
-            "GetKeyspace": lambda: kv.GetKeyspaceResponse(keyspace=keyspace),
-            "AllocateIds": lambda: kv.AllocateIdsResponse(first_id=99),
-            "ListRoutes": lambda: kv.ListRoutesResponse(
-                routes=[kv.ShardRoute(shard=one, leader_store_id=1, term=1) for one in self.shards], stores=stores
-            ),
+            "GetKeyspace": lambda _: kv.GetKeyspaceResponse(keyspace=keyspace),
+            "AllocateIds": lambda _: kv.AllocateIdsResponse(first_id=99),
+            "ListRoutes": lambda request: self.list_routes(kv.ListRoutesRequest.FromString(request)),
         }
         services: dict[str, dict[str, Any]] = {
             "skerry.v1.Placement": {name: self._placement(respond) for name, respond in placement.items()},

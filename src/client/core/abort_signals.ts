@@ -35,3 +35,13 @@ export class Signals<T extends Abortable> {
     for (const operation of this.#operations.get(signal) ?? []) this.#abort(operation, signal.reason);
   };
 }
+
+/** Settles like `work`, but resolves to null as soon as the signal fires. */
+export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T | null> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => resolve(null);
+    if (signal?.aborted === true) abort();
+    signal?.addEventListener('abort', abort);
+    void work.then(resolve, reject).finally(() => signal?.removeEventListener('abort', abort));
+  });
+}

@@ -319,6 +319,12 @@ export interface TimeLimits {
   readonly endMs: number;
 }
 
+/** What ends the waiting of a call that consists of several requests. */
+export interface WaitLimits {
+  readonly time: TimeLimits;
+  readonly signal: AbortSignal | undefined;
+}
+
 export function resolveTimeLimits(options: OperationOptions, defaultMs: number, runtime: Runtime): TimeLimits {
   const { deadline } = options;
   const fallbackMs = deadline === undefined ? defaultMs : timeoutMsMax;

@@ -1,9 +1,10 @@
-import { encodeKey, inRange, type KeySpan } from '../../model/encoded_key.js';
-import { type Runtime, type TimerHandle, within } from '../../base/runtime.js';
+import { encodeKey, type KeySpan } from '../../model/encoded_key.js';
+import { type Runtime, sleep, type TimerHandle, within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { Keyspace, Label } from '../../net/gen/skerry/v1/meta.js';
+import type { Keyspace, Label, ShardRoute } from '../../net/gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from '../errors.js';
-import { readyWaitMs, timeoutMsDefault } from '../limits.js';
+import { backoffMs } from '../../base/backoff.js';
+import { readyWaitMs, retryDelays, timeoutMsDefault } from '../limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
 import type { Lane, Operation } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
@@ -11,11 +12,13 @@ import type { TransactionPort } from './transactions/steps.js';
 import type { TransactionId } from '../../net/gen/skerry/v1/kv.js';
 import type { StreamDial } from '../../net/rpc/channel.js';
 import type { OwnStore } from '../../net/rpc/own_store.js';
-import { PlacementClient, type PlacementOptions } from './connections/placement_client.js';
+import { PlacementClient, type PlacementOptions, type Routes } from './connections/placement_client.js';
 import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
-import { Signals } from './abort_signals.js';
+import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
+import { computeDeadlineMs, type WaitLimits } from './arguments.js';
+import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
 import type { CloseCode } from './router/operation_errors.js';
 
@@ -24,6 +27,8 @@ export interface CoreOptions extends PlacementOptions {
   readonly timeoutMs: number;
   readonly connectTimeoutMs: number;
   readonly limits: RouterLimits;
+  /** In a keyspace with more shards, routes are fetched on demand. */
+  readonly listedShards: number;
   readonly dialStore: StreamDial;
   readonly locality: readonly Label[];
   readonly ownStore?: OwnStore | undefined;
@@ -32,8 +37,10 @@ export interface CoreOptions extends PlacementOptions {
 
 /** A shard as recorded in the client's route cache, which may be slightly stale. */
 export interface KnownShard {
-  /** The encoded start key. The shard ends where the next one begins. */
+  /** The encoded start key. */
   readonly startKey: Buffer;
+  /** The exclusive encoded end key. An empty key means the end of the keyspace. */
+  readonly endKey: Buffer;
   /** The leader's store, or 0 if it is unknown. */
   readonly leaderStoreId: number;
   /** The stores that have a replica. */
@@ -93,18 +100,28 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#router = new Router(keyspace, options.runtime, this, options.limits);
     this.#router.session.trackAges(options.runtime);
     this.#pool = new StorePool(placement.clusterId, this.#router, options);
-    placement.watchRoutes(keyspace.keyspaceId, {
-      changed: (routes, stores, initialDone) => {
-        this.#pool.learn(stores);
-        this.#router.applyRoutes(routes);
+    placement.watchRoutes(keyspace.keyspaceId, options.listedShards === Infinity ? undefined : options.listedShards, {
+      changed: ({ routes, stores, initialDone, onDemand }) => {
+        this.#learn({ routes, stores });
+        if (initialDone) this.#router.isOnDemand = onDemand === true;
         this.isDropped = false;
         if (initialDone && !this.#routesKnown) this.#pool.checkLocality();
         this.#routesKnown ||= initialDone;
         this.#checkReady();
       },
+      rejected: () => {
+        this.#router.isOnDemand = true;
+        this.#checkReady();
+      },
       dropped: () => this.#markDropped(),
     });
     this.#router.openSession();
+  }
+
+  #learn({ routes, stores }: Routes): void {
+    if (this.#closed) return;
+    this.#pool.learn(stores);
+    this.#router.applyRoutes(routes);
   }
 
   #markDropped(): void {
@@ -121,7 +138,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   async #ready(waitMs: number): Promise<void> {
     const ready = new Promise<void>((resolve) => {
       this.#checkReady = () => {
-        if (this.#routesKnown && this.sessionId !== 0) resolve();
+        if ((this.#routesKnown || this.isOnDemand) && this.sessionId !== 0) resolve();
       };
     });
     await within(this.runtime, waitMs, ready);
@@ -129,6 +146,11 @@ export class ClientCore implements RouterPort, TransactionPort {
 
   get clusterId(): number {
     return this.#placement.clusterId;
+  }
+
+  /** True if the cache has only the routes that the client has needed. */
+  get isOnDemand(): boolean {
+    return this.#router.isOnDemand;
   }
 
   get connectionsOpened(): number {
@@ -144,21 +166,20 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   shards(): KnownShard[] {
-    return this.#router.cache.shards.map(({ startKey, leaderStoreId, replicas }) => ({
-      startKey,
-      leaderStoreId,
-      storeIds: replicas.map(({ storeId }) => storeId),
-    }));
+    return this.#router.cache.shards.map(toKnownShard);
   }
 
   /** Whether at least half of the cached shards have a majority of their voters on reachable stores. */
   reachesShards(isReachable: (storeId: number) => boolean): boolean {
     const { shards } = this.#router.cache;
-    const reached = shards.filter(({ replicas }) => {
+    const missed = shards.filter(({ replicas }) => {
       const voters = replicas.filter(({ voter }) => voter);
-      return 2 * voters.filter(({ storeId }) => isReachable(storeId)).length > voters.length;
+      return 2 * voters.filter(({ storeId }) => isReachable(storeId)).length <= voters.length;
     });
-    return 2 * reached.length >= shards.length;
+    if (2 * missed.length <= shards.length) return true;
+    // Routes that were fetched long ago may name stores that have been replaced.
+    this.#router.refreshRoutes(missed);
+    return false;
   }
 
   /** Returns the cached shard that contains a key, or null if there is none. */
@@ -166,22 +187,59 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#router.cache.find(this.encodedKey(userKey));
   }
 
-  /** Whether all these encoded keys are in one shard, according to the route cache. */
-  areInOneShard(keys: readonly Buffer[]): boolean {
-    const [first, ...others] = keys.map((key) =>
-      this.#router.cache.shards.findLastIndex((one) => one.startKey.compare(key) <= 0),
-    );
-    return others.every((shard) => shard === first);
+  /** Returns the cached shard that contains all of these keys, or null if there is none. */
+  findCommonShard(userKeys: readonly Buffer[]): CachedShard | null {
+    const [first = null, ...others] = userKeys.map((key) => this.findShard(key));
+    return others.every((shard) => shard === first) ? first : null;
   }
 
   findShardStart(key: Buffer): Buffer {
     return this.#router.cache.find(key)?.startKey ?? key;
   }
 
-  /** Returns the encoded start keys of the cached shards that begin inside a span. */
-  shardStarts({ startKey, endKey }: KeySpan): Buffer[] {
-    const starts = this.#router.cache.shards.map((shard) => shard.startKey);
-    return starts.filter((key) => key.compare(startKey) > 0 && inRange(key, startKey, endKey));
+  /** Returns the encoded keys inside a span at which a cached shard begins or ends. */
+  shardStarts(span: KeySpan): Buffer[] {
+    return divideByCache(this.#router.cache, span)
+      .slice(1)
+      .map(({ startKey }) => startKey);
+  }
+
+  /**
+   * Divides a span by shards, synchronously if all of its routes are cached. If missing routes cannot be
+   * fetched, their parts have no shard. An operation on such a part looks for its route, and reports why it
+   * finds none.
+   */
+  divideSpan(span: KeySpan, { time, signal }: WaitLimits): SpanPart[] | Promise<SpanPart[]> {
+    const { cache } = this.#router;
+    const cached = divideByCache(cache, span);
+    if (hasAllRoutes(cached)) return cached;
+    return divideByFetching(cache, span, async (rest) => {
+      const deadlineMs = Math.min(computeDeadlineMs(time, this.runtime), this.runtime.nowMs() + placementCallTimeoutMs);
+      try {
+        const page = await unlessAborted(
+          this.#placement.listRoutes(this.keyspace.keyspaceId, rest, deadlineMs),
+          signal,
+        );
+        return page === null ? null : () => this.#learn(page);
+      } catch (error) {
+        if (error instanceof SkerryError) return null;
+        throw error;
+      }
+    });
+  }
+
+  /** Returns all shards of a span, however few routes are cached. @throws SkerryError */
+  async listShards(span: KeySpan): Promise<KnownShard[]> {
+    const limits = { time: { timeoutMs: this.timeoutMs, endMs: Infinity }, signal: undefined };
+    const deadlineMs = computeDeadlineMs(limits.time, this.runtime);
+    for (let attempt = 0; ; attempt++) {
+      const parts = await this.divideSpan(span, limits);
+      const gap = parts.find(({ shard }) => shard === null);
+      if (gap === undefined) return parts.flatMap(({ shard }) => (shard === null ? [] : [toKnownShard(shard)]));
+      // This throws the reason for which the route is missing, unless placement has yet to learn of a split.
+      this.#learn(await this.#placement.listRoutes(this.keyspace.keyspaceId, gap, deadlineMs));
+      await sleep(this.runtime, backoffMs(attempt, retryDelays, this.runtime.random()));
+    }
   }
 
   stats(): ClientStats {
@@ -258,13 +316,18 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#pool.listOutstanding();
   }
 
-  lookUp(startKey: Buffer, endKey: Buffer): void {
-    const deadlineMs = this.runtime.nowMs() + placementCallTimeoutMs;
-    this.#placement.listRoutes(this.keyspace.keyspaceId, startKey, endKey, deadlineMs).then(
-      ({ routes, stores }) => {
+  lookUp(keys: readonly Buffer[]): void {
+    const routes: ShardRoute[] = [];
+    const fetchPages = async (): Promise<void> => {
+      for await (const page of this.#placement.findRoutes(this.keyspace.keyspaceId, keys)) {
         if (this.#closed) return;
-        this.#pool.learn(stores);
-        this.#router.lookUpDone(routes);
+        this.#pool.learn(page.stores);
+        routes.push(...page.routes);
+      }
+    };
+    fetchPages().then(
+      () => {
+        if (!this.#closed) this.#router.lookUpDone(routes);
       },
       (error: unknown) => {
         if (this.#closed) return;
@@ -272,7 +335,7 @@ export class ClientCore implements RouterPort, TransactionPort {
         if (isDropped) {
           this.#router.keyspaceDropped(error.message);
           this.#markDropped();
-        } else this.#router.lookUpDone([], errorMessage(error));
+        } else this.#router.lookUpDone(routes, errorMessage(error));
       },
     );
   }
@@ -307,4 +370,8 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#pool.close();
     this.#placement.close();
   }
+}
+
+function toKnownShard({ startKey, endKey, leaderStoreId, replicas }: CachedShard): KnownShard {
+  return { startKey, endKey, leaderStoreId, storeIds: replicas.map(({ storeId }) => storeId) };
 }

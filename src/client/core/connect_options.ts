@@ -45,6 +45,16 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly shedLoad?: boolean | undefined;
   /**
+   * Up to this many shards, the client gets all routes of the keyspace and their changes. In a larger
+   * keyspace, it fetches the routes that it needs. `Infinity` keeps all routes. Default: 4,096.
+   */
+  readonly listedShards?: number | undefined;
+  /**
+   * The maximum number of cached routes. Above it, the least recently used routes are evicted. It is raised
+   * to `listedShards` if it is lower. Default: 131,072.
+   */
+  readonly cachedRoutes?: number | undefined;
+  /**
    * The transport to stores. `tcp` (the default) sends frames over a plain connection. `grpc` sends the same
    * frames in an HTTP/2 stream, for networks that allow nothing else.
    */
@@ -68,6 +78,8 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'waitingBytes',
   'waitingOps',
   'shedLoad',
+  'listedShards',
+  'cachedRoutes',
   'storeProtocol',
   'tls',
   'runtime',
@@ -83,6 +95,10 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
   // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
   const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
   const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
+  const listedShards =
+    options.listedShards === Infinity
+      ? Infinity
+      : count(options.listedShards, 'listedShards', limits.listedShardsMax, 2 ** 32 - 1);
   const checked = checkedOptions(options);
   return {
     ...checked,
@@ -94,7 +110,9 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
       waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
       waitingOps,
       shedLoad: options.shedLoad ?? waitingOps === Infinity,
+      cachedRoutes: Math.max(listedShards, count(options.cachedRoutes, 'cachedRoutes', limits.cachedRoutesMax)),
     },
+    listedShards,
     dialStore: createStoreDial(options, checked.runtime),
     locality: parseLocality(options.locality),
     ownStore: options.ownStore,

@@ -36,13 +36,12 @@ export async function deleteRangeByShard(context: BatchContext, bounds: KeyBound
   const range = encodedRange(core.keyspace.partitioning, bounds);
   if (range === null) return;
   if (needsScan(context, bounds)) return deleteFound(context, bounds);
-  const starts = [range.startKey, ...core.shardStarts(range)];
-  for (const [parts, startKey] of starts.entries()) {
-    await deleteSpanInOrder(context, { startKey, endKey: starts[parts + 1] ?? range.endKey }).catch(
-      (error: unknown) => {
-        throw failureAfter(parts, error);
-      },
-    );
+  const time = { timeoutMs: timeoutMsMax, endMs: context.deadlineMs };
+  const divided = core.divideSpan(range, { time, signal: context.signal });
+  for (const [parts, span] of (Array.isArray(divided) ? divided : await divided).entries()) {
+    await deleteSpanInOrder(context, span).catch((error: unknown) => {
+      throw failureAfter(parts, error);
+    });
   }
 }
 

@@ -1,4 +1,4 @@
-import { partitioningHash } from '../../model/encoded_key.js';
+import { type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { CopyOp, CopyPage, KeyRow } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
@@ -27,6 +27,7 @@ import type { Committed, RunnerOptions } from './transactions/runner.js';
 import { parseSubject, Watch } from './watch/watch.js';
 import type { KeyChange } from './watch/watch_part.js';
 import { Invoker } from './invoker.js';
+import { wholeKeyspace } from './history/history_calls.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import * as reads from './read_calls.js';
 import { transactionCall, type TransactionCallOptions } from './transaction_call.js';
@@ -225,8 +226,19 @@ export class KeyspaceClient {
     return this.#calls.invoke(transactionCall, body, options) as Promise<Committed<T>>;
   }
 
+  /** Returns the cached shards, between which there may be gaps. */
   shards(): readonly KnownShard[] {
     return this.#core.shards();
+  }
+
+  /** True if the cache has only the routes that the client has needed. */
+  get isOnDemand(): boolean {
+    return this.#core.isOnDemand;
+  }
+
+  /** Returns all shards of a span of encoded keys, in key order. @throws SkerryError */
+  listShards(span: KeySpan = wholeKeyspace): Promise<readonly KnownShard[]> {
+    return this.#core.listShards(span);
   }
 
   /** Whether a store that reaches these stores can use most of the keyspace, by the route cache. */

@@ -74,15 +74,15 @@ export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly 
     const checks = keys.map((key) => ({ key, revision: anyRevision }));
     const context = toBatchContext(core, options);
     const read = (): Promise<Entries> => getEntriesCall.run(target, keys, options);
-    const areInOneShard = (): boolean => core.areInOneShard(items.map(({ encodedKey }) => encodedKey));
     for (;;) {
       const found: Entries[] = [];
       await atomicWrite(context, items, { checks }, { whileLocked: async () => void found.push(await read()) });
       const last = found.at(-1);
-      if (last !== undefined && !areInOneShard()) return last;
+      const shard = core.findCommonShard(keys);
+      if (last !== undefined && shard === null) return last;
       // Keys in one shard are read atomically, unless the shard has just split.
       const entries = await read();
-      if (areInOneShard()) return entries;
+      if (keys.length <= 1 || (shard !== null && core.findCommonShard(keys) === shard)) return entries;
     }
   },
 };

@@ -1,4 +1,5 @@
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { KnownShard } from '../../client/index.js';
 import { areaStart, databaseOfRow, slotOfRow } from './data/rows.js';
 import { sweepStep } from './garbage.js';
 
@@ -14,7 +15,7 @@ interface RowRange {
  * lose its elements with the next shard. The elements in such a slot are therefore removed as garbage.
  */
 export async function flushRows(client: KeyspaceClient, { start, end }: RowRange): Promise<void> {
-  const spared = findSplitElementAreas(client, { start, end });
+  const spared = findSplitElementAreas(await client.listShards({ startKey: start, endKey: end }), { start, end });
   for (const [at, from] of [start, ...spared.map((area) => area.end)].entries()) {
     const to = spared[at]?.start ?? end;
     if (from.compare(to) < 0) await client.deleteRangeByShard({ start: from, end: to });
@@ -29,9 +30,9 @@ export async function flushRows(client: KeyspaceClient, { start, end }: RowRange
 }
 
 /** Returns the ranges of the element rows of the slots in which a shard begins, in key order. */
-function findSplitElementAreas(client: KeyspaceClient, { start, end }: RowRange): RowRange[] {
+function findSplitElementAreas(shards: readonly KnownShard[], { start, end }: RowRange): RowRange[] {
   const areas: RowRange[] = [];
-  for (const { startKey } of client.shards()) {
+  for (const { startKey } of shards) {
     // A key that is shorter than the prefix of an area precedes all rows of its slot.
     if (startKey.length < start.length || startKey.compare(start) <= 0 || startKey.compare(end) >= 0) continue;
     const [slot, database] = [slotOfRow(startKey), databaseOfRow(startKey)];

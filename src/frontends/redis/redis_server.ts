@@ -78,7 +78,12 @@ export class RedisServer {
     this.#server = server;
     this.#threads = new ScriptThreads(options.runtime);
     const { cluster, runtime, logger } = options;
-    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys: evenSplitKeys(shardsFirst) }, logger);
+    // CLUSTER SLOTS and MOVED need the current leader of every slot.
+    this.#keyspace = new KeyspaceOpener(
+      { ...cluster, runtime, listedShards: Infinity },
+      { splitKeys: evenSplitKeys(shardsFirst) },
+      logger,
+    );
     this.#frontend = this.#open();
   }
 

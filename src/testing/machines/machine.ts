@@ -23,6 +23,8 @@ export interface MachineEnvironment {
   readonly diskBytes?: number | undefined;
   /** The token of all clients, if the cluster requires authentication. */
   token?: string;
+  /** The limits of the clients' route caches, if they differ from the defaults. */
+  routeLimits?: { readonly listedShards: number; readonly cachedRoutes: number };
   /** Records an event in the trace. */
   log(event: string): void;
   /** Reports that a process exited although no injected fault explains it. */

@@ -83,7 +83,7 @@ async function copyEntries(
 ) {
   const starts = [
     Buffer.alloc(0),
-    ...client.shards().flatMap(({ startKey }) => (startKey.length > 0 ? [startKey] : [])),
+    ...(await client.listShards()).flatMap(({ startKey }) => (startKey.length > 0 ? [startKey] : [])),
   ];
   const ranges = starts.map((start, at) => ({ start, end: starts[at + 1] ?? Buffer.alloc(0) }));
   await forEachBounded(ranges, options.parallel, async ({ start, end }) => {

@@ -191,8 +191,10 @@ function connectOptions(command: Command): ConnectOptions {
 
 /** For commands that work with several keyspaces, or with the whole cluster. */
 export async function withCluster<T>(command: Command, use: (cluster: BackupCluster) => Promise<T>): Promise<T> {
+  // Backups, restores and mirrors use every shard, and group their writes by the cached routes.
+  const fixed = { pinKeyspace: true, shedLoad: false, listedShards: Infinity };
   const connect: BackupCluster['connect'] = (keyspace, options) =>
-    KeyspaceClient.connect({ ...connectOptions(command), ...options, keyspace, pinKeyspace: true, shedLoad: false });
+    KeyspaceClient.connect({ ...connectOptions(command), ...options, keyspace, ...fixed });
   return withAdmin(command, (admin) =>
     withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
   );

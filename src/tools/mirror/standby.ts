@@ -61,7 +61,7 @@ export async function openStandby(
   const existing = await findStandby({ cluster, name });
   if (existing !== null) return existing;
   checkHistory(source);
-  const shards = source.client.shards();
+  const shards = await source.client.listShards();
   const step = Math.ceil(shards.length / initialShardsMax);
   const splitKeys = shards.flatMap(({ startKey }, at) => (at > 0 && at % step === 0 ? [startKey] : []));
   const shape = source.client.isOrdered ? { splitKeys } : { shards: splitKeys.length + 1 };

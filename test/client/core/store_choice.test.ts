@@ -20,6 +20,7 @@ const shard: CachedShard = {
   replicas: [1, 2, 3, 4].map((storeId) => ({ replicaId: storeId * 10, storeId, voter: storeId !== 4 })),
   leaderStoreId: 1,
   term: 5,
+  lastUse: 0,
 };
 
 function choice(): { stores: StoreChoice; dialled: number[]; ask: (consistency: number, nowMs: number) => number } {

@@ -101,6 +101,7 @@ class World {
       inFlightOps: 64,
       inFlightBytes: 1e9,
       waitingBytes: 1e9,
+      cachedRoutes: seed % 2 === 0 ? 1 : Infinity,
     });
     const whole: Shard = {
       shardId: 1,

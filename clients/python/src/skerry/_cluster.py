@@ -1,6 +1,7 @@
 """What a client knows about its cluster: the keyspace, its routes and its stores."""
 
 import asyncio
+from bisect import bisect_left
 
 from skerry import _limits as limits
 from skerry._errors import SkerryError, closed_error
@@ -28,6 +29,9 @@ class Cluster:
         self._is_dropped = False
         self._opening: asyncio.Task[None] | None = None
         self._lookups: dict[bytes, asyncio.Task[None]] = {}
+        # The keys for the fetch that has not begun yet.
+        self._missing: set[bytes] = set()
+        self._last_fetch: asyncio.Task[None] | None = None
 
     async def open(self, deadline: float) -> None:
         """Connects unless the client is connected. Raises if it cannot be used."""
@@ -59,7 +63,8 @@ class Cluster:
         keyspace = await self.placement.find_keyspace(self.keyspace, deadline)
         self._keyspace_id = keyspace.keyspace_id
         self.is_hashed = keyspace.partitioning == kv_pb2.PARTITIONING_HASH
-        await self._read_routes(b"", limits.INITIAL_ROUTES_MAX, deadline)
+        request = kv_pb2.ListRoutesRequest(limit=limits.LISTED_SHARDS_MAX, partial_limit=limits.INITIAL_ROUTES_MAX)
+        await self._read_routes(request, deadline)
         self.tasks.spawn(self.placement.follow_members())
         self.is_open = True
 
@@ -67,18 +72,46 @@ class Cluster:
         """Refreshes the routes from a key onwards. The keys of one shard or gap share a lookup."""
         start = self.routes.find_start(key)
         if start not in self._lookups:
-            is_refresh = self.routes.find(key) is not None
-            limit = limits.REFRESHED_ROUTES_MAX if is_refresh else limits.LOOKUP_ROUTES_MAX
-            task = self._lookups[start] = self.tasks.spawn(
-                self._read_routes(key, limit, now() + limits.TIMEOUT_DEFAULT)
-            )
-            pause = limits.REFRESH_PAUSE if is_refresh else 0
-            task.add_done_callback(lambda _: task.get_loop().call_later(pause, self._lookups.pop, start))
+            request = kv_pb2.ListRoutesRequest(start_key=key, limit=limits.REFRESHED_ROUTES_MAX)
+            task = self._lookups[start] = self.tasks.spawn(self._refresh(request, now() + limits.TIMEOUT_DEFAULT))
+            task.add_done_callback(lambda _: task.get_loop().call_later(limits.REFRESH_PAUSE, self._lookups.pop, start))
         return self._lookups[start]
 
-    async def _read_routes(self, start: bytes, limit: int, deadline: float) -> None:
+    async def _refresh(self, request: kv_pb2.ListRoutesRequest, deadline: float) -> None:
+        self.routes.shrink()
+        await self._read_routes(request, deadline)
+
+    def fetch_route(self, key: bytes) -> asyncio.Task[None]:
+        """Fetches a missing route. The keys that arrive during one fetch share the next."""
+        if self._last_fetch is None or self._last_fetch.done() or not self._missing:
+            self._last_fetch = self.tasks.spawn(self._fetch_missing(self._last_fetch))
+        self._missing.add(key)
+        return self._last_fetch
+
+    async def _fetch_missing(self, previous: asyncio.Task[None] | None) -> None:
+        if previous is not None:
+            await asyncio.wait([previous])
+        # A finished task would keep all earlier ones in memory.
+        del previous
+        keys = sorted(key for key in self._missing if self.routes.find(key) is None)
+        self._missing = set()
+        self.routes.shrink()
+        while batch := keys[: limits.LOOKUP_KEYS_MAX]:
+            request = kv_pb2.ListRoutesRequest(
+                start_key=batch[0], end_key=batch[-1] + b"\0", keys=batch, limit=limits.LOOKUP_KEYS_MAX
+            )
+            page = await self._read_routes(request, now() + limits.TIMEOUT_DEFAULT)
+            # Release 0.3.0 lists all routes between the keys, so a page may end before the last one.
+            done = 1 if page.more else len(batch)
+            if page.routes:
+                end = page.routes[-1].shard.end_key
+                done = max(done, bisect_left(keys, end)) if end else len(keys)
+            del keys[:done]
+
+    async def _read_routes(self, request: kv_pb2.ListRoutesRequest, deadline: float) -> kv_pb2.ListRoutesResponse:
+        request.keyspace_id = self._keyspace_id
         try:
-            page = await self.placement.list_routes(self._keyspace_id, start, limit, deadline)
+            page = await self.placement.list_routes(request, deadline)
         except SkerryError as error:
             if error.code == "KEYSPACE_NOT_FOUND":
                 self._is_dropped, self.is_open = True, False
@@ -93,6 +126,7 @@ class Cluster:
                 )
         for route in page.routes:
             self.routes.add_route(route)
+        return page
 
     async def close(self) -> None:
         self.is_open = False

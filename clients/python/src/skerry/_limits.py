@@ -59,10 +59,16 @@ RECONNECT_MAX = 2.0
 PLACEMENT_CALL_TIMEOUT = 3.0
 PLACEMENT_MEMBERS_MAX = 32
 MEMBERS_REFRESH_INTERVAL = 30.0
-# The routes that are read when the client connects, for a key without a route, and after a failure.
-INITIAL_ROUTES_MAX = 4096
-LOOKUP_ROUTES_MAX = 128
+# Up to this many shards, the client reads all routes when it connects.
+LISTED_SHARDS_MAX = 4096
+# Of a larger keyspace it reads only this many, which name enough stores for the Gateway service.
+INITIAL_ROUTES_MAX = 32
+# The keys in one request for missing routes, and the routes that are read after a failure.
+LOOKUP_KEYS_MAX = 256
 REFRESHED_ROUTES_MAX = 8
+# The bound of the route cache. A full cache evicts a share at once, so that the cost per route is constant.
+CACHED_ROUTES_MAX = 131_072
+EVICTED_ROUTES_SHARE = 1 / 8
 # The pause between two lookups of one shard, so that an election does not flood placement.
 REFRESH_PAUSE = 0.1
 RANGE_PAGE_ENTRIES = 1000

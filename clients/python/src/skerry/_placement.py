@@ -41,12 +41,8 @@ class Placement:
         request = kv_pb2.AllocateIdsRequest(cluster_id=self.cluster_id, count=1, session=True)
         return (await self._call("AllocateIds", request, kv_pb2.AllocateIdsResponse, deadline)).first_id
 
-    async def list_routes(
-        self, keyspace_id: int, start: bytes, limit: int, deadline: float
-    ) -> kv_pb2.ListRoutesResponse:
-        request = kv_pb2.ListRoutesRequest(
-            cluster_id=self.cluster_id, keyspace_id=keyspace_id, start_key=start, limit=limit
-        )
+    async def list_routes(self, request: kv_pb2.ListRoutesRequest, deadline: float) -> kv_pb2.ListRoutesResponse:
+        request.cluster_id = self.cluster_id
         return await self._call("ListRoutes", request, kv_pb2.ListRoutesResponse, deadline)
 
     async def follow_members(self) -> None:
@@ -72,7 +68,7 @@ class Placement:
         self._addresses = list(dict.fromkeys([*(one for one in self._addresses if one in known), *known]))
 
     async def _call(self, method: str, request: Message, response_type: type[Response], deadline: float) -> Response:
-        attempts = 0
+        attempts = retry_after_ms = 0
         while (left := deadline - now()) > 0:
             address = self._addresses[0]
             try:
@@ -80,6 +76,7 @@ class Placement:
                 problem = self._find_problem(response)
                 if problem is None:
                     return response
+                retry_after_ms = max(retry_after_ms, response.error.server_is_busy.retry_after_ms)
             except grpc.aio.AioRpcError as error:
                 if error.code() == grpc.StatusCode.UNIMPLEMENTED:
                     problem = "it is not a placement member; is it the address of a store?"
@@ -93,7 +90,8 @@ class Placement:
                 self._addresses.append(self._addresses.pop(0))
             attempts += 1
             if attempts % len(self._addresses) == 0:
-                await back_off(attempts // len(self._addresses), deadline)
+                await back_off(attempts // len(self._addresses), deadline, at_least=retry_after_ms / 1000)
+                retry_after_ms = 0
         raise self.unavailable_error()
 
     async def _send(self, address: str, method: str, request: Message, timeout: float) -> bytes:

@@ -129,7 +129,8 @@ class Router:
 
     async def _wait_for_route(self, key: bytes, state: Retries, deadline: float) -> None:
         cluster = self._cluster
-        await cluster.join(cluster.look_up(key), deadline)
+        is_missing = cluster.routes.find(key) is None
+        await cluster.join(cluster.fetch_route(key) if is_missing else cluster.look_up(key), deadline)
         shard = cluster.routes.find(key)
         if shard is None or not any(store_id in cluster.stores for store_id in shard.voters):
             state.failure = Failure("placement_unavailable", "placement has not provided a route for the key")

@@ -7,6 +7,7 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from dataclasses import dataclass
 
+from skerry import _limits as limits
 from skerry._proto import kv_pb2
 
 
@@ -26,6 +27,8 @@ class Shard:
     term: int = 0
     sequences: deque[int] | None = None
     """It belongs to the Session."""
+    last_use: int = 0
+    """The clock of the cache when the shard was last used."""
 
     def contains(self, key: bytes) -> bool:
         return self.start <= key and (key < self.end or not self.end)
@@ -45,13 +48,20 @@ class Routes:
     def __init__(self) -> None:
         self._starts: list[bytes] = []
         self._shards: list[Shard] = []
+        self._clock = 0
+
+    def __len__(self) -> int:
+        return len(self._shards)
 
     def find(self, key: bytes) -> Shard | None:
         at = bisect_right(self._starts, key)
         if at == 0:
             return None
         shard = self._shards[at - 1]
-        return shard if key < shard.end or not shard.end else None
+        if key >= shard.end and shard.end:
+            return None
+        shard.last_use = self._clock
+        return shard
 
     def find_start(self, key: bytes) -> bytes:
         """Returns the start of the shard, or of the gap between shards, that contains the key."""
@@ -83,8 +93,18 @@ class Routes:
             # After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
             parent = next((old for old in replaced if old.id == shard.id), replaced[0])
             shard.learn_leader(parent.leader, parent.term if parent.id == shard.id else 0)
+        shard.last_use = self._clock = self._clock + 1
         self._shards[first:last] = [shard]
         self._starts[first:last] = [start]
+
+    def shrink(self) -> None:
+        """Evicts the least recently used shards of a full cache. The Session finds their writes by key."""
+        if len(self._shards) <= limits.CACHED_ROUTES_MAX:
+            return
+        kept = limits.CACHED_ROUTES_MAX - int(limits.CACHED_ROUTES_MAX * limits.EVICTED_ROUTES_SHARE)
+        evicted = set(sorted(self._shards, key=lambda shard: shard.last_use)[:-kept])
+        self._shards = [shard for shard in self._shards if shard not in evicted]
+        self._starts = [shard.start for shard in self._shards]
 
     def remove(self, shard: Shard) -> None:
         if self.find(shard.start) is shard:

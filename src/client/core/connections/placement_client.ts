@@ -1,5 +1,8 @@
+import { must } from '../../../base/assert.js';
+import { placementCallTimeoutMs } from '../../../base/limits.js';
+import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
 import { type Runtime, sleep, type TimerHandle } from '../../../base/runtime.js';
-import type { Keyspace, ShardRoute, Store } from '../../../net/gen/skerry/v1/meta.js';
+import type { Keyspace } from '../../../net/gen/skerry/v1/meta.js';
 import {
   type GetClusterInfoResponse,
   type ListRoutesResponse,
@@ -11,17 +14,18 @@ import { backoffMs } from '../../../base/backoff.js';
 import { clusterMismatch } from '../../../model/wire_errors.js';
 import { currentWireVersion, valuesWireVersion } from '../../../net/wire/wire_version.js';
 import { SkerryError } from '../../errors.js';
-import { routesPageMax, retryDelays } from '../../limits.js';
+import { lookupKeysMax, routesPageMax, retryDelays } from '../../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
 
 /** The client's calls to the placement service. All of them are safe to retry. */
 
-type Routes = Pick<ListRoutesResponse, 'routes' | 'stores'>;
+export type Routes = Pick<ListRoutesResponse, 'routes' | 'stores'>;
 
 interface WatchHandlers {
-  /** `initialDone` is true once all routes that existed when the watch began have arrived. */
-  changed(routes: readonly ShardRoute[], stores: readonly Store[], initialDone: boolean): void;
+  changed(frame: WatchRoutesResponse): void;
+  /** Called when a member has no capacity for the subscription. */
+  rejected(): void;
   /** Called at every attempt to subscribe after the keyspace was dropped. */
   dropped(): void;
 }
@@ -105,21 +109,30 @@ export class PlacementClient {
     return keyspace;
   }
 
-  /** Fetches all pages of the routes for [startKey, endKey). An empty bound means unbounded. */
-  async listRoutes(keyspaceId: number, startKey: Buffer, endKey: Buffer, deadlineMs: number): Promise<Routes> {
-    const all: Routes = { routes: [], stores: [] };
-    let from: Uint8Array = startKey;
-    for (;;) {
-      const page = await this.members.call(
-        PlacementService.listRoutes,
-        { clusterId: this.clusterId, keyspaceId, startKey: from, endKey, limit: routesPageMax },
-        { deadlineMs, repeatable: true },
-      );
-      all.routes.push(...page.routes);
-      all.stores.push(...page.stores);
-      const next = page.routes.at(-1)?.shard?.endKey;
-      if (!page.more || next === undefined || next.length === 0) return all;
-      from = next;
+  /** Fetches the first page of the routes of a span. With `keys`, it asks only for their routes. */
+  listRoutes(keyspaceId: number, span: KeySpan, deadlineMs: number, keys: Buffer[] = []): Promise<ListRoutesResponse> {
+    const { startKey, endKey } = span;
+    return this.members.call(
+      PlacementService.listRoutes,
+      { clusterId: this.clusterId, keyspaceId, startKey, endKey, limit: routesPageMax, keys, partialLimit: 0 },
+      { deadlineMs, repeatable: true },
+    );
+  }
+
+  /**
+   * Yields the routes of encoded keys, which are in ascending order. A member of release 0.3.0 lists all
+   * routes between them, so a page may end before the last key.
+   */
+  async *findRoutes(keyspaceId: number, sortedKeys: readonly Buffer[]): AsyncGenerator<Routes, void, undefined> {
+    for (let at = 0; at < sortedKeys.length;) {
+      const keys = sortedKeys.slice(at, at + lookupKeysMax);
+      const span = { startKey: must(keys[0], 'a key'), endKey: keyAfter(must(keys.at(-1), 'a key')) };
+      const page = await this.listRoutes(keyspaceId, span, this.#runtime.nowMs() + placementCallTimeoutMs, keys);
+      yield page;
+      const end = page.routes.at(-1)?.shard?.endKey;
+      if (end?.length === 0) return;
+      at += page.more ? 1 : keys.length;
+      while (end !== undefined && (sortedKeys[at]?.compare(end) ?? 0) < 0) at++;
     }
   }
 
@@ -133,8 +146,11 @@ export class PlacementClient {
     return firstId;
   }
 
-  /** Subscribes to a keyspace's routes until close(). If a member fails, it resubscribes at the next one. */
-  watchRoutes(keyspaceId: number, handlers: WatchHandlers): void {
+  /**
+   * Subscribes to a keyspace's routes until close(). If a member fails, it resubscribes at the next one. No
+   * routes arrive while the keyspace has more than `shardsMax` shards.
+   */
+  watchRoutes(keyspaceId: number, shardsMax: number | undefined, handlers: WatchHandlers): void {
     let failures = 0;
     let timer: TimerHandle | null = null;
     let cancelStream: (() => void) | null = null;
@@ -143,28 +159,37 @@ export class PlacementClient {
       timer?.cancel();
       cancelStream?.();
     };
-    const resubscribe = (): void => {
+    const resubscribe = (retryAfterMs = 0): void => {
       cancelStream = null;
       if (this.#closed) return;
       this.members.rotate(member);
-      timer = this.#runtime.after(backoffMs(failures++, retryDelays, this.#runtime.random()), subscribe);
+      const random = this.#runtime.random();
+      const pauseMs = Math.max(backoffMs(failures++, retryDelays, random), retryAfterMs * (1 + random / 4));
+      timer = this.#runtime.after(pauseMs, subscribe);
     };
     const subscribe = (): void => {
       member = this.members.current;
-      const request = { clusterId: this.clusterId, keyspaceId };
+      const request = { clusterId: this.clusterId, keyspaceId, shardsMax };
       // An error response ends the stream, just like a lost connection.
       let rejected: (() => void) | null = null;
+      let retryAfterMs = 0;
+      const closed = (): void => resubscribe(retryAfterMs);
       const frame = (response: WatchRoutesResponse): void => {
         if (response.error !== undefined) {
-          if (response.error.detail?.$case === 'keyspaceNotFound') handlers.dropped();
+          const { detail } = response.error;
+          if (detail?.$case === 'keyspaceNotFound') handlers.dropped();
+          if (detail?.$case === 'serverIsBusy') {
+            retryAfterMs = detail.value.retryAfterMs;
+            handlers.rejected();
+          }
           rejected?.();
           return;
         }
         failures = 0;
         this.members.learn(response.memberList);
-        handlers.changed(response.routes, response.stores, response.initialDone);
+        handlers.changed(response);
       };
-      void this.members.stream(PlacementService.watchRoutes, request, { frame, closed: resubscribe }).then((stream) => {
+      void this.members.stream(PlacementService.watchRoutes, request, { frame, closed }).then((stream) => {
         if (stream === null) {
           resubscribe();
           return;
@@ -172,7 +197,7 @@ export class PlacementClient {
         cancelStream = () => stream.cancel();
         rejected = () => {
           stream.cancel();
-          resubscribe();
+          closed();
         };
       });
     };

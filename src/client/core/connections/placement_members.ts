@@ -103,6 +103,8 @@ export class PlacementMembers {
     /** In the current round: the error from a member of another cluster, and whether an own one responded. */
     let mismatch: ErrorReply | null = null;
     let hasOwnResponse = false;
+    /** The longest pause that a busy member has asked for in the current round. */
+    let retryAfterMs = 0;
     for (let failures = 0; !this.#closed; failures++) {
       const remainingMs = limits.deadlineMs - this.#runtime.nowMs();
       if (remainingMs <= 0) break;
@@ -117,6 +119,8 @@ export class PlacementMembers {
         if (error.detail?.$case === 'clusterMismatch') mismatch = error;
         else if (action === 'rotate' || action === 'backOff') hasOwnResponse = true;
         else throw toSkerryError(withKeyspaceName(error, request));
+        if (error.detail?.$case === 'serverIsBusy')
+          retryAfterMs = Math.max(retryAfterMs, error.detail.value.retryAfterMs);
         reasons.set(address, error.message);
         rejections.delete(address);
       } else {
@@ -132,8 +136,9 @@ export class PlacementMembers {
       this.rotate(address);
       if ((failures + 1) % this.addresses.length !== 0) continue;
       if (mismatch !== null && !hasOwnResponse) throw toSkerryError(mismatch);
-      [mismatch, hasOwnResponse] = [null, false];
-      await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
+      const hintMs = Math.min(retryAfterMs, limits.deadlineMs - this.#runtime.nowMs());
+      [mismatch, hasOwnResponse, retryAfterMs] = [null, false, 0];
+      await sleep(this.#runtime, Math.max(hintMs, backoffMs(failures, retryDelays, this.#runtime.random())));
     }
     if (this.#closed) throw closedError();
     throw unavailable(this.addresses, new Map([...reasons, ...rejections]));

@@ -1,4 +1,4 @@
-import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
+import { keyAfter, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
 import { historyStepMs } from '../../../base/limits.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { readRevision } from '../../../net/wire/row_codec.js';
@@ -15,7 +15,6 @@ import {
   highest,
   isTransient,
   type Selection,
-  spanFrom,
 } from './history_calls.js';
 import { emptyBatchIntervalMs, historyTimeoutMsDefault, snapshotRetryDelays } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';

@@ -1,11 +1,11 @@
-import type { KeySpan } from '../../../model/encoded_key.js';
+import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
 import { sleep } from '../../../base/runtime.js';
 import type { ChangeRecord, HistoryResult } from '../../../net/gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
 import { abortedError } from '../../errors.js';
 import type { BufferMeter } from '../raw_types.js';
-import { callShard, divideByShards, isTransient, noKey, spanFrom } from './history_calls.js';
+import { callShard, isTransient, noKey } from './history_calls.js';
 import * as limits from './limits.js';
 
 /** A change in the log. Keys are encoded keys. */
@@ -97,9 +97,7 @@ export class ChangeReader {
   constructor(core: ClientCore, options: ChangeReaderOptions) {
     this.#core = core;
     this.#options = options;
-    this.#parts = options.positions.flatMap((position) =>
-      divideByShards(core, position).map((span) => newPart(span, position.after, position.after, noKey)),
-    );
+    this.#parts = options.positions.map((position) => newPart(position, position.after, position.after, noKey));
   }
 
   /** The position after the last batch. */
@@ -114,6 +112,7 @@ export class ChangeReader {
     if (signal?.aborted === true) abort();
     signal?.addEventListener('abort', abort);
     try {
+      await this.#divideParts();
       for (let resolved = this.#lowest('delivered'); resolved < upTo;) {
         if (this.#failure !== null) throw this.#failure.error;
         const changes = this.#take();
@@ -127,6 +126,18 @@ export class ChangeReader {
       signal?.removeEventListener('abort', abort);
       this.#stop.abort();
     }
+  }
+
+  /** Lets all shards be polled at once. A part that still spans shards is divided by its first response. */
+  async #divideParts(): Promise<void> {
+    const { timeoutMs } = this.#options;
+    const wait = { time: { timeoutMs, endMs: this.#core.runtime.nowMs() + timeoutMs }, signal: this.#options.signal };
+    const parts: Part[] = [];
+    for (const whole of this.#parts) {
+      for (const span of await this.#core.divideSpan(whole, wait))
+        parts.push(newPart(span, whole.received, whole.delivered, noKey));
+    }
+    this.#parts = parts;
   }
 
   #lowest(field: 'received' | 'delivered'): number {

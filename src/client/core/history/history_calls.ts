@@ -1,8 +1,8 @@
-import type { KeySpan } from '../../../model/encoded_key.js';
+import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
 import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../net/gen/skerry/v1/history.js';
 import { OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
 import { decodeUnbounded, encodeGenerated, asBuffer } from '../../../net/wire/generated_messages.js';
-import { computeDeadlineMs, type TimeLimits } from '../arguments.js';
+import { computeDeadlineMs, type WaitLimits } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
@@ -20,10 +20,7 @@ export interface Selection extends KeySpan {
   readonly prefix: Buffer;
 }
 
-export interface HistoryCallLimits {
-  readonly time: TimeLimits;
-  readonly signal: AbortSignal | undefined;
-}
+export type HistoryCallLimits = WaitLimits;
 
 type ShardRequest = NonNullable<HistoryOp['request']>;
 
@@ -72,7 +69,7 @@ export async function callShards(
   limits: HistoryCallLimits,
 ): Promise<HistoryResult[]> {
   const results: HistoryResult[] = [];
-  await forEachBounded(divideByShards(core, span), shardCallsMax, async (part) => {
+  await forEachBounded(await core.divideSpan(span, limits), shardCallsMax, async (part) => {
     for (let rest: KeySpan | null = part; rest !== null;) {
       const result = await callShard(core, rest, request, limits);
       results.push(result);
@@ -80,18 +77,6 @@ export async function callShards(
     }
   });
   return results;
-}
-
-/** Divides a span at the shard boundaries that the client knows. */
-export function divideByShards(core: ClientCore, span: KeySpan): KeySpan[] {
-  const starts = [span.startKey, ...core.shardStarts(span)];
-  return starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? span.endKey }));
-}
-
-/** Returns the rest of a span from a key on, or null if nothing is left. An empty key means the end. */
-export function spanFrom(key: Buffer, { endKey }: KeySpan): KeySpan | null {
-  const isOver = key.length === 0 || (endKey.length > 0 && key.compare(endKey) >= 0);
-  return isOver ? null : { startKey: Buffer.from(key), endKey };
 }
 
 export function highest(values: Iterable<number>): number {

@@ -1,5 +1,5 @@
 import { backoffMs } from '../../../base/backoff.js';
-import { inRange, type KeySpan, rangesOverlap } from '../../../model/encoded_key.js';
+import { inRange, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
 import { readSnapshotIdleMs } from '../../../base/limits.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../net/gen/skerry/v1/history.js';
@@ -18,7 +18,6 @@ import {
   isTransient,
   noKey,
   type Selection,
-  spanFrom,
 } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
 
@@ -110,7 +109,7 @@ export class ReadSnapshot {
     const storeCall = { ...limits, time: { ...limits.time, timeoutMs: snapshotStoreTimeoutMs } };
     const callSource = (source: Source, request: StoreRequest): Promise<ReadSnapshotResult | null> =>
       this.#call(source, request, storeCall).catch((error: unknown) => (failures.push(error), null));
-    this.#sources = storesIn(core, this.#span).map((storeId) => ({ storeId, spans: [] }));
+    this.#sources = (await listStores(core, this.#span, limits)).map((storeId) => ({ storeId, spans: [] }));
     const opened = new Map<Source, number>();
     const opening = this.#sources.map(async (source) => {
       const result = await callSource(source, { $case: 'open', value: true });
@@ -249,12 +248,10 @@ export class ReadSnapshot {
  * Returns the stores with a replica in the span, starting at a random one, so that snapshots spread their
  * reads.
  */
-function storesIn(core: ClientCore, { startKey, endKey }: KeySpan): number[] {
-  const shards = core.shards();
-  const overlapping = shards.filter((shard, at) =>
-    rangesOverlap(shard.startKey, shards[at + 1]?.startKey ?? noKey, startKey, endKey),
-  );
-  const storeIds = [...new Set(overlapping.flatMap((shard) => shard.storeIds))];
+async function listStores(core: ClientCore, span: KeySpan, limits: HistoryCallLimits): Promise<number[]> {
+  // If a route is missing and no other store has its keys, the snapshot is not covered and starts again.
+  const replicas = (await core.divideSpan(span, limits)).flatMap(({ shard }) => shard?.replicas ?? []);
+  const storeIds = [...new Set(replicas.map(({ storeId }) => storeId))];
   const first = Math.floor(core.runtime.random() * storeIds.length);
   return [...storeIds.slice(first), ...storeIds.slice(0, first)];
 }

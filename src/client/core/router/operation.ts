@@ -163,6 +163,11 @@ export abstract class Operation implements WireOp, WheelEntry {
     return cache.find(this.key);
   }
 
+  /** Returns a key of the shard that locate() looks for. */
+  lookupKey(): Buffer {
+    return this.key;
+  }
+
   /** Whether it can be sent as one command to the shard that locate() has returned. */
   fitsInto(shard: CachedShard, cache: ShardCache): boolean {
     for (const key of this.moreKeys) if (cache.find(key) !== shard) return false;

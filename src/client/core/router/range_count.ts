@@ -39,8 +39,7 @@ export async function countSpan(
   range: KeySpan,
 ): Promise<number> {
   const { below } = request;
-  const starts = [range.startKey, ...core.shardStarts(range)];
-  const spans = starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? range.endKey }));
+  const spans = await core.divideSpan(range, request);
   const pages = { ...request, reverse: false, keysOnly: true, pageSize: scanRowsMax, countBelow: below };
   let count = 0;
   await forEachBounded(spans, countedShardsMax, async (span) => {

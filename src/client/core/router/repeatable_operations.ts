@@ -16,6 +16,7 @@ import {
   WireError,
 } from '../../../net/wire/kv_codec.js';
 import { detached, Operation, type OperationInit } from './operation.js';
+import { lastKeyBelow } from '../../../model/encoded_key.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 
 /** An idempotent operation, which needs no session. All of its attempts send the same body. */
@@ -101,5 +102,9 @@ export class ScanOperation extends RepeatableOperation {
 
   override locate(cache: ShardCache): CachedShard | null {
     return this.#bounds.reverse ? cache.findBelow(this.#bounds.endKey) : cache.find(this.#bounds.startKey);
+  }
+
+  override lookupKey(): Buffer {
+    return this.#bounds.reverse ? lastKeyBelow(this.#bounds.endKey) : this.key;
   }
 }

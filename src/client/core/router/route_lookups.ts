@@ -1,24 +1,32 @@
 import { assert } from '../../../base/assert.js';
+import { toMapKey } from '../../../model/encoded_key.js';
 import type { Operation } from './operation.js';
-
-const noKey: Buffer = Buffer.alloc(0);
-const keySuccessor: Buffer = Buffer.from([0]);
+import type { ShardCache } from './shard_cache.js';
 
 /** Batches route lookups. One lookup runs at a time, and operations that arrive meanwhile share the next. */
 export class RouteLookups {
-  readonly #sendLookup: (startKey: Buffer, endKey: Buffer) => void;
+  readonly #cache: ShardCache;
+  readonly #sendLookup: (keys: readonly Buffer[]) => void;
   #next = new Set<Operation>();
   #now = new Set<Operation>();
+  /** The start keys of cached routes that the next lookup refreshes, although no operation waits for that. */
+  readonly #suspects = new Map<string, Buffer>();
   #inFlight = false;
   /** The number of lookups started so far. */
   count = 0;
 
-  constructor(sendLookup: (startKey: Buffer, endKey: Buffer) => void) {
+  constructor(cache: ShardCache, sendLookup: (keys: readonly Buffer[]) => void) {
+    this.#cache = cache;
     this.#sendLookup = sendLookup;
   }
 
   enqueue(operation: Operation): void {
     this.#next.add(operation);
+    this.startNext();
+  }
+
+  refresh(shards: readonly { readonly startKey: Buffer }[]): void {
+    for (const { startKey } of shards) this.#suspects.set(toMapKey(startKey), startKey);
     this.startNext();
   }
 
@@ -37,29 +45,19 @@ export class RouteLookups {
     return [...this.#now];
   }
 
-  /** Starts the next lookup if operations are waiting and no lookup is running. */
+  /** Starts the next lookup if routes are wanted and no lookup is running. */
   startNext(): void {
-    if (this.#inFlight || this.#next.size === 0) return;
+    if (this.#inFlight || this.#next.size + this.#suspects.size === 0) return;
     this.#inFlight = true;
     this.#now = this.#next;
     this.#next = new Set();
     this.count++;
-    const { startKey, endKey } = coveringRange(this.#now);
-    this.#sendLookup(startKey, endKey);
-  }
-}
-
-/** Returns the range that covers all keys of the operations. */
-function coveringRange(operations: Iterable<Operation>): { startKey: Buffer; endKey: Buffer } {
-  let low: Buffer | null = null;
-  let high = noKey;
-  for (const { key, moreKeys } of operations) {
-    for (const k of moreKeys.length === 0 ? [key] : [key, ...moreKeys]) {
-      if (low === null || k.compare(low) < 0) low = k;
-      if (k.compare(high) > 0) high = k;
+    const keys = [...this.#suspects.values()];
+    this.#suspects.clear();
+    for (const operation of this.#now) {
+      keys.push(operation.lookupKey());
+      for (const key of operation.moreKeys) if (this.#cache.find(key) === null) keys.push(key);
     }
+    this.#sendLookup(keys.sort((a, b) => a.compare(b)));
   }
-  // A reverse scan has an empty routing key and is located by its upper bound, so it may need any route.
-  if (low === null || low.length === 0) return { startKey: noKey, endKey: noKey };
-  return { startKey: low, endKey: Buffer.concat([high, keySuccessor]) };
 }

@@ -10,6 +10,7 @@ import { AdmissionControl } from './admission_control.js';
 import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays } from '../../limits.js';
 import { LoadControl } from '../load/load_control.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
+import { RouteEviction } from './route_eviction.js';
 import { RouteLookups } from './route_lookups.js';
 import { type Operation, WriteOperation } from './operation.js';
 import {
@@ -26,7 +27,7 @@ import { learnRoutes, canRetryImmediately, namesUnknownLeader } from './route_up
 import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
 import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
-import { ShardCache } from './shard_cache.js';
+import { type CachedShard, ShardCache } from './shard_cache.js';
 import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
@@ -49,6 +50,8 @@ export class Router implements SuspendingRouter {
   readonly cache: ShardCache;
   /** Connections report here whether their store is reachable. */
   readonly stores: StoreChoice;
+  /** True while placement does not push the changes of routes. */
+  isOnDemand = false;
   readonly #keyspace: Keyspace;
   readonly #port: RouterPort;
   readonly #runtime: Pick<Runtime, 'nowMs' | 'random'>;
@@ -59,6 +62,7 @@ export class Router implements SuspendingRouter {
   readonly #idempotentPolicy: OperationPolicy;
   readonly #writePolicy: WritePolicy;
   readonly #routeLookups: RouteLookups;
+  readonly #eviction: RouteEviction;
   readonly #stranded: StrandedOperations;
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
@@ -99,7 +103,8 @@ export class Router implements SuspendingRouter {
       abandonedMax: Math.ceil(limits.inFlightOps / 2),
       finish: (write) => this.#finish(write),
     });
-    this.#routeLookups = new RouteLookups((startKey, endKey) => port.lookUp(startKey, endKey));
+    this.#routeLookups = new RouteLookups(this.cache, (keys) => port.lookUp(keys));
+    this.#eviction = new RouteEviction(this.cache, limits.cachedRoutes ?? Infinity, () => this.#wheel.list());
   }
 
   /** The number of unfinished operations. While there are any, advance() must be called on every tick. */
@@ -186,6 +191,7 @@ export class Router implements SuspendingRouter {
       return;
     }
     this.#admissionControl.admission.unpark(operation);
+    this.cache.recordUse(shard);
     operation.shard = shard;
     operation.storeId = storeId;
     operation.state = 'sent';
@@ -418,7 +424,8 @@ export class Router implements SuspendingRouter {
     this.applyRoutes(routes);
     for (const operation of this.#routeLookups.finishLookup()) {
       if (operation.state !== 'routing') continue;
-      if (operation.locate(this.cache) !== null) this.#dispatch(operation);
+      const hasMoreRoutes = operation.moreKeys.every((key) => this.cache.find(key) !== null);
+      if (hasMoreRoutes && operation.locate(this.cache) !== null) this.#dispatch(operation);
       else {
         operation.lastFailure = { kind: 'placementUnavailable', storeId: 0, message: problem };
         this.#backOff(operation, 0, false);
@@ -438,8 +445,14 @@ export class Router implements SuspendingRouter {
     this.#routeLookups.startNext();
   }
 
-  /** Adds routes from a lookup or a push to the cache. */
+  /** Looks up cached routes again in the background, unless placement pushes their changes. */
+  refreshRoutes(shards: readonly CachedShard[]): void {
+    if (this.isOnDemand && this.#closedError === null) this.#routeLookups.refresh(shards);
+  }
+
+  /** Adds routes from a lookup or a push to the cache. It evicts first, so that the caller finds them. */
   applyRoutes(routes: readonly ShardRoute[]): void {
+    this.#writes.unassign(this.#eviction.evict());
     for (const route of routes) this.#writes.unassign(this.cache.applyRoute(route));
   }
 
@@ -462,6 +475,8 @@ export class Router implements SuspendingRouter {
       else if (operation.state === 'backoff') this.#endBackoff(operation);
     });
     for (const operation of this.#stranded.find(nowMs)) this.#retryAtNewLeader(operation);
+    if (this.isOnDemand) this.refreshRoutes(this.#stranded.findStalledShards(nowMs));
+    this.#writes.unassign(this.#eviction.evict());
     // New routes may have released an abandoned write, which unblocks the next write to its key.
     this.#admissionControl.admitQueued();
   }

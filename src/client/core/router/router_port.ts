@@ -17,10 +17,10 @@ export interface RouterPort {
   /** Returns the operations that wait for a store's response, or for its connection to accept them. */
   listOutstanding(): readonly Operation[];
   /**
-   * Looks up the routes of a range, in which an empty key means unbounded. Only one lookup runs at a time.
+   * Looks up the routes of encoded keys, which are in ascending order. Only one lookup runs at a time.
    * lookUpDone() or keyspaceDropped() is called asynchronously.
    */
-  lookUp(startKey: Buffer, endKey: Buffer): void;
+  lookUp(keys: readonly Buffer[]): void;
   /** Requests a session id, one request at a time. sessionOpened() or sessionFailed() must follow. */
   openSession(): void;
   /** Runs `fn` on the next tick, so that a caller that retries immediately cannot block the event loop. */
@@ -46,4 +46,6 @@ export interface RouterLimits {
   readonly waitingOps?: number;
   /** See the option of SkerryClient.connect(). Default: true. */
   readonly shedLoad?: boolean;
+  /** The bound of the route cache. By default, there is none. */
+  readonly cachedRoutes?: number;
 }

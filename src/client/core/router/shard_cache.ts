@@ -5,7 +5,8 @@ import { ReplicaRole, type Shard, type ShardRoute } from '../../../net/gen/skerr
 /**
  * The route cache: a keyspace's shards as sorted, disjoint ranges of encoded keys, with their leaders.
  * Updates come from lookups, pushed changes and error responses in any order, so an older epoch or term never
- * replaces a newer one. A key in a gap between the ranges needs a lookup.
+ * replaces a newer one. A key in a gap between the ranges needs a lookup. In a large keyspace, the cache has
+ * only the routes that the client has used recently.
  */
 export interface CachedReplica {
   readonly storeId: number;
@@ -25,6 +26,8 @@ export interface CachedShard {
   leaderStoreId: number;
   /** The highest known term of this shard. */
   term: number;
+  /** The value of the cache's use counter when the route was added or last used. */
+  lastUse: number;
 }
 
 /** Returns the first six bytes of a key as a number, so that the binary search mostly compares numbers. */
@@ -40,8 +43,9 @@ export class ShardCache {
   leaderUpdates = 0;
   readonly #keyspaceId: number;
   /** Disjoint shards, sorted by startKey. */
-  readonly #shards: CachedShard[] = [];
-  readonly #prefixes: number[] = [];
+  #shards: CachedShard[] = [];
+  #prefixes: number[] = [];
+  #uses = 0;
   readonly #byId = new Map<number, CachedShard>();
 
   constructor(keyspaceId: number) {
@@ -92,6 +96,11 @@ export class ShardCache {
     return shard.endKey.length === 0 || bound.compare(shard.endKey) <= 0 ? shard : null;
   }
 
+  /** Returns the start of the first cached shard above a key, or an empty key if there is none. */
+  nextStart(key: Buffer): Buffer {
+    return this.#shards[this.#lastAtOrBefore(key) + 1]?.startKey ?? Buffer.alloc(0);
+  }
+
   /** Returns the index of the last shard whose startKey <= key, or -1. */
   #lastAtOrBefore(key: Buffer): number {
     const prefix = numericPrefix(key);
@@ -128,7 +137,7 @@ export class ShardCache {
       displaced.push(other);
     }
     // After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
-    const fresh = toCachedShard(shard, known, known ?? displaced[0]);
+    const fresh = toCachedShard(shard, known, known ?? displaced[0], known?.lastUse ?? ++this.#uses);
     if (known !== undefined && !sameRange(known, fresh)) displaced.push(known);
     this.#replace(known, displaced, fresh);
     return displaced;
@@ -212,6 +221,23 @@ export class ShardCache {
     return shard;
   }
 
+  recordUse(shard: CachedShard): void {
+    shard.lastUse = ++this.#uses;
+  }
+
+  /** Evicts and returns the least recently used shards, until `size` are left or all others are `kept`. */
+  shrink(size: number, kept: ReadonlySet<CachedShard | null>): CachedShard[] {
+    const candidates = this.#shards.filter((shard) => !kept.has(shard));
+    const count = Math.min(candidates.length, this.#shards.length - size);
+    const newest = Float64Array.from(candidates, ({ lastUse }) => lastUse).sort()[count - 1] ?? -1;
+    const evicted = candidates.filter(({ lastUse }) => lastUse <= newest);
+    for (const { shardId } of evicted) this.#byId.delete(shardId);
+    const stays = this.#shards.map(({ shardId }) => this.#byId.has(shardId));
+    this.#shards = this.#shards.filter((_, at) => stays[at]);
+    this.#prefixes = this.#prefixes.filter((_, at) => stays[at]);
+    return evicted;
+  }
+
   /** Asserts that the cache is sorted, disjoint and consistent. Tests call it after every step. */
   checkInvariants(): void {
     assert(this.#shards.length === this.#byId.size, 'as many shards by range as by id');
@@ -235,7 +261,12 @@ function sameRange(a: CachedShard, b: CachedShard): boolean {
   return a.startKey.equals(b.startKey) && a.endKey.equals(b.endKey);
 }
 
-function toCachedShard(shard: Shard, known: CachedShard | undefined, parent: CachedShard | undefined): CachedShard {
+function toCachedShard(
+  shard: Shard,
+  known: CachedShard | undefined,
+  parent: CachedShard | undefined,
+  lastUse: number,
+): CachedShard {
   const replicas = shard.replicas.map(({ storeId, role }) => ({ storeId, voter: role !== ReplicaRole.LEARNER }));
   const leader = parent?.leaderStoreId ?? 0;
   return {
@@ -248,5 +279,6 @@ function toCachedShard(shard: Shard, known: CachedShard | undefined, parent: Cac
     replicas,
     leaderStoreId: replicas.some((r) => r.storeId === leader) ? leader : 0,
     term: known?.term ?? 0,
+    lastUse,
   };
 }

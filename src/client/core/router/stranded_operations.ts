@@ -1,10 +1,16 @@
 import { wheelTickMs } from '../../../base/limits.js';
 import { OpKind } from '../../../net/wire/kv_codec.js';
-import { leaderSearchOpsMax, strandedOperationMs, strandedOpsPerTick, strandedSharePerTick } from '../../limits.js';
+import {
+  leaderSearchOpsMax,
+  stalledLookupMs,
+  strandedOperationMs,
+  strandedOpsPerTick,
+  strandedSharePerTick,
+} from '../../limits.js';
 import { consistencyLinearizable } from './consistency.js';
 import type { Operation } from './operation.js';
 import type { RouterPort } from './router_port.js';
-import type { ShardCache } from './shard_cache.js';
+import type { CachedShard, ShardCache } from './shard_cache.js';
 import type { StoreChoice } from './store_choice.js';
 
 const none: readonly Operation[] = [];
@@ -35,6 +41,7 @@ export class StrandedOperations {
   /** When an operation that the last search has spared becomes old enough. */
   #searchAgainMs = Infinity;
   #lastTickMs = 0;
+  #nextStallCheckMs = 0;
 
   constructor(cache: ShardCache, stores: StoreChoice, port: Pick<RouterPort, 'listOutstanding'>) {
     this.#cache = cache;
@@ -77,6 +84,18 @@ export class StrandedOperations {
     this.#searchAgainMs = nowMs;
     stranded.sort((a, b) => a.deadlineMs - b.deadlineMs);
     return stranded.slice(0, ticks * Math.max(strandedOpsPerTick, stranded.length * strandedSharePerTick));
+  }
+
+  /**
+   * Returns, at intervals, the shards whose stores are slow to respond. A client that gets no route changes
+   * must ask placement whether they have new leaders.
+   */
+  findStalledShards(nowMs: number): CachedShard[] {
+    if (nowMs < this.#nextStallCheckMs) return [];
+    this.#nextStallCheckMs = nowMs + stalledLookupMs;
+    const isStalled = (operation: Operation): boolean =>
+      isMovable(operation) && operation.written && operation.writtenMs + strandedOperationMs <= nowMs;
+    return this.#port.listOutstanding().flatMap((operation) => (isStalled(operation) ? (operation.shard ?? []) : []));
   }
 
   /** Returns the store of the shard's leader, or 0 if it is unknown or unreachable. */

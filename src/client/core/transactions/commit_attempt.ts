@@ -109,7 +109,7 @@ export class CommitAttempt {
 
   /** Returns whether the ranges are unchanged. They stay so until their locks are released. */
   async #lockRanges({ spans, validate }: RangeLocks): Promise<boolean> {
-    await this.#forEach(planRangeLocks(this.#port, spans), async (ranges) => {
+    await this.#forEach(await planRangeLocks(this.#port, spans, this.#write.deadlineMs), async (ranges) => {
       const keys = ranges.flatMap(({ startKey, endKey }) => [startKey, lastKeyBelow(endKey)]);
       this.#sentRanges.push(...ranges);
       const value = { ...this.#head, clock: this.#clock, ranges };

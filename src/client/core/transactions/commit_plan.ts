@@ -98,21 +98,25 @@ function routingKeyFor(span: KeySpan | undefined): Buffer {
   return span === undefined || span.startKey.length === 0 ? Buffer.of(0) : span.startKey.subarray(0, keyBytesMax);
 }
 
-/** Cuts the spans at the shard boundaries in the route cache, and returns the ranges of each step. */
-export function planRangeLocks(routes: TransactionPort, spans: readonly PrefixedSpan[]): PrefixedSpan[][] {
+/** Cuts the spans at the shard boundaries, and returns the ranges of each step. */
+export async function planRangeLocks(
+  routes: TransactionPort,
+  spans: readonly PrefixedSpan[],
+  deadlineMs: number,
+): Promise<PrefixedSpan[][]> {
   const byShard = new Map<string, PrefixedSpan[]>();
   const steps: PrefixedSpan[][] = [];
+  const wait = { time: { timeoutMs: Infinity, endMs: deadlineMs }, signal: undefined };
   for (const span of spans) {
-    const starts = [span.startKey, ...routes.shardStarts(span)];
-    for (const [at, startKey] of starts.entries()) {
-      const shard = routes.findShardStart(startKey).toString('latin1');
+    for (const { startKey, endKey, shard: route } of await routes.divideSpan(span, wait)) {
+      const shard = (route?.startKey ?? startKey).toString('latin1');
       let step = byShard.get(shard);
       if (step === undefined || step.length === lockedRangesMax) {
         step = [];
         byShard.set(shard, step);
         steps.push(step);
       }
-      step.push({ startKey, endKey: starts[at + 1] ?? span.endKey, prefix: span.prefix });
+      step.push({ startKey, endKey, prefix: span.prefix });
     }
   }
   return steps;

@@ -9,7 +9,6 @@ import { type BatchContext, batchGet, toBatchItem } from '../router/batch.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import { type PrefixedSpan, toFootprintRange } from './commit_plan.js';
 import { CountedRange, type RangeRead } from './range_reads.js';
-import type { CachedShard } from '../router/shard_cache.js';
 
 interface FetchedKey {
   readonly key: Buffer;
@@ -138,7 +137,7 @@ export class ReadSet {
     const keys = checks.map(({ key }) => key);
     const earlier = [...this.keys.values()];
     const lacksStamps = earlier.some(({ row, stamps }) => row === null && stamps === undefined);
-    if (lacksStamps && keys.length > 1 && this.#commonShard(keys) === null) return null;
+    if (lacksStamps && keys.length > 1 && this.#context.core.findCommonShard(keys) === null) return null;
     const { rows, stamps, isSnapshot } = await this.#fetchRows(keys);
     if (checks.some(({ revision }, at) => (rows[at]?.revision ?? 0) !== revision)) return false;
     return isSnapshot || earlier.every((one, at) => one.row !== null || isUnwritten(one.stamps, stamps?.[at])) || null;
@@ -146,22 +145,18 @@ export class ReadSet {
 
   /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */
   async #fetchRows(keys: readonly Buffer[]): Promise<FetchedRows & { readonly isSnapshot: boolean }> {
-    const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#commonShard(keys);
+    const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#context.core.findCommonShard(keys);
     const local = keys.length === 1 || shard !== null ? readOwnStore(this.#context.core, keys) : null;
     const { rows, stamps } = local ?? (await fetchRows(this.#context, keys));
     const isWhole = (): boolean => rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0) <= scanBytesMax;
-    const isSnapshot = keys.length === 1 || (shard !== null && isWhole() && this.#commonShard(keys) === shard);
+    const isSnapshot =
+      keys.length === 1 || (shard !== null && isWhole() && this.#context.core.findCommonShard(keys) === shard);
     return { rows, stamps, isSnapshot };
   }
 
   /** Whether a commit of these keys and of the ranges that were read takes no locks, by the route cache. */
   isOneShard(items: readonly { readonly key: Buffer }[]): boolean {
-    return this.ranges.length === 0 && this.#commonShard(items.map(({ key }) => key)) !== null;
-  }
-
-  #commonShard(keys: readonly Buffer[]): CachedShard | null {
-    const [first = null, ...others] = keys.map((key) => this.#context.core.findShard(key));
-    return others.every((shard) => shard === first) ? first : null;
+    return this.ranges.length === 0 && this.#context.core.findCommonShard(items.map(({ key }) => key)) !== null;
   }
 }
 

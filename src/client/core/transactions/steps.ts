@@ -17,6 +17,8 @@ import {
 import { consistencyLinearizable } from '../router/consistency.js';
 import type { Lane, Operation, OperationInit } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
+import type { WaitLimits } from '../arguments.js';
+import type { SpanPart } from '../router/span_parts.js';
 import type { KeySpan } from '../../../model/encoded_key.js';
 import { statusFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 
@@ -30,8 +32,10 @@ export interface TransactionPort {
   encodedKey(userKey: Buffer): Buffer;
   /** Returns the encoded start key of the cached shard of an encoded key, or that key if none is cached. */
   findShardStart(key: Buffer): Buffer;
-  /** Returns the encoded start keys of the cached shards that begin inside a span. */
+  /** Returns the encoded keys inside a span at which a cached shard begins or ends. */
   shardStarts(span: KeySpan): Buffer[];
+  /** Divides a span by shards, and fetches the routes that are missing. */
+  divideSpan(span: KeySpan, limits: WaitLimits): SpanPart[] | Promise<SpanPart[]>;
   newTransactionId(): TransactionId;
   submit(operation: Operation, signal: AbortSignal | undefined, lane: Lane): void;
 }

@@ -188,26 +188,25 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     this.#hasStarted = true;
     if (!this.#isClosed) this.#listen?.();
     if (this.#isClosed) return;
-    for (const part of this.#firstParts()) this.divide(part);
+    const subject = this.#subject;
+    if (!('keys' in subject)) {
+      const time = { timeoutMs: this.waitTimeoutMs, endMs: Infinity };
+      const spans = this.core.divideSpan(subject.span, { time, signal: this.signal });
+      if (Array.isArray(spans)) this.#watchSpans(spans);
+      else spans.then((fetched) => this.#watchSpans(fetched)).catch((error: unknown) => this.fail(error));
+      return;
+    }
+    for (const key of subject.keys) {
+      const startKey = this.core.encodedKey(key);
+      const span = { startKey, endKey: keyAfter(startKey) };
+      // Treat the key as if an entry had already been reported, so that a missing key produces an event too.
+      this.divide(new WatchPart(this, span, key, new Map([[toMapKey(key), subject.sinceRevision ?? 0]])));
+    }
   }
 
-  #firstParts(): WatchPart[] {
-    const subject = this.#subject;
-    if ('keys' in subject) {
-      return subject.keys.map((key) => {
-        const startKey = this.core.encodedKey(key);
-        const span = { startKey, endKey: keyAfter(startKey) };
-        // Treat the key as if an entry had already been reported, so that a missing key produces an event
-        // too.
-        return new WatchPart(this, span, key, new Map([[toMapKey(key), subject.sinceRevision ?? 0]]));
-      });
-    }
-    const { startKey, endKey } = subject.span;
-    const starts = [startKey, ...this.core.shardStarts(subject.span)];
-    return starts.map((start, at) => {
-      const span = { startKey: start, endKey: starts[at + 1] ?? endKey };
-      return new WatchPart(this, span, null, new Map());
-    });
+  #watchSpans(spans: readonly KeySpan[]): void {
+    if (this.#isClosed) return;
+    for (const { startKey, endKey } of spans) this.divide(new WatchPart(this, { startKey, endKey }, null, new Map()));
   }
 
   #stop(): void {

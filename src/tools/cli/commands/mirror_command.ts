@@ -95,7 +95,8 @@ function toSourceOptions({ keyspace, sourceKeyspace = '' }: MirrorFlags, connect
   const options = { ...connection, keyspace: sourceName, connectTimeoutMs: connection.timeoutMs };
   return {
     sourceName,
-    connectSource: () => KeyspaceClient.connect({ ...options, pinKeyspace: true, shedLoad: false }),
+    connectSource: () =>
+      KeyspaceClient.connect({ ...options, pinKeyspace: true, shedLoad: false, listedShards: Infinity }),
   };
 }
 

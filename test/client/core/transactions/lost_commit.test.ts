@@ -34,6 +34,7 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
       encodedKey: (key) => key,
       findShardStart: (key) => key,
       shardStarts: () => [],
+      divideSpan: (span) => [{ ...span, shard: null }],
       newTransactionId: () => ({ sessionId: session.id, number: 1 }),
       submit: answer,
     };

@@ -448,6 +448,8 @@ type ListRoutesRequest struct {
 	StartKey      []byte                 `protobuf:"bytes,3,opt,name=start_key,json=startKey,proto3" json:"start_key,omitempty"`
 	EndKey        []byte                 `protobuf:"bytes,4,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"`
 	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Keys          [][]byte               `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	PartialLimit  uint32                 `protobuf:"varint,7,opt,name=partial_limit,json=partialLimit,proto3" json:"partial_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,6 +515,20 @@ func (x *ListRoutesRequest) GetEndKey() []byte {
 func (x *ListRoutesRequest) GetLimit() uint32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListRoutesRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *ListRoutesRequest) GetPartialLimit() uint32 {
+	if x != nil {
+		return x.PartialLimit
 	}
 	return 0
 }
@@ -589,6 +605,7 @@ type WatchRoutesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	KeyspaceId    uint32                 `protobuf:"varint,2,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
+	ShardsMax     *uint32                `protobuf:"varint,3,opt,name=shards_max,json=shardsMax,proto3,oneof" json:"shards_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -637,6 +654,13 @@ func (x *WatchRoutesRequest) GetKeyspaceId() uint32 {
 	return 0
 }
 
+func (x *WatchRoutesRequest) GetShardsMax() uint32 {
+	if x != nil && x.ShardsMax != nil {
+		return *x.ShardsMax
+	}
+	return 0
+}
+
 type WatchRoutesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
@@ -644,6 +668,7 @@ type WatchRoutesResponse struct {
 	Stores        []*Store               `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
 	InitialDone   bool                   `protobuf:"varint,4,opt,name=initial_done,json=initialDone,proto3" json:"initial_done,omitempty"`
 	MemberList    *MemberList            `protobuf:"bytes,5,opt,name=member_list,json=memberList,proto3" json:"member_list,omitempty"`
+	OnDemand      *bool                  `protobuf:"varint,6,opt,name=on_demand,json=onDemand,proto3,oneof" json:"on_demand,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -713,6 +738,13 @@ func (x *WatchRoutesResponse) GetMemberList() *MemberList {
 	return nil
 }
 
+func (x *WatchRoutesResponse) GetOnDemand() bool {
+	if x != nil && x.OnDemand != nil {
+		return *x.OnDemand
+	}
+	return false
+}
+
 var File_skerry_go_v1_placement_proto protoreflect.FileDescriptor
 
 const file_skerry_go_v1_placement_proto_rawDesc = "" +
@@ -751,7 +783,7 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"\v_is_restore\"t\n" +
 	"\x13GetKeyspaceResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x122\n" +
-	"\bkeyspace\x18\x02 \x01(\v2\x16.skerry_go.v1.KeyspaceR\bkeyspace\"\x9f\x01\n" +
+	"\bkeyspace\x18\x02 \x01(\v2\x16.skerry_go.v1.KeyspaceR\bkeyspace\"\xd8\x01\n" +
 	"\x11ListRoutesRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -759,24 +791,32 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"keyspaceId\x12\x1b\n" +
 	"\tstart_key\x18\x03 \x01(\fR\bstartKey\x12\x17\n" +
 	"\aend_key\x18\x04 \x01(\fR\x06endKey\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"\xb2\x01\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x12\n" +
+	"\x04keys\x18\x06 \x03(\fR\x04keys\x12#\n" +
+	"\rpartial_limit\x18\a \x01(\rR\fpartialLimit\"\xb2\x01\n" +
 	"\x12ListRoutesResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x120\n" +
 	"\x06routes\x18\x02 \x03(\v2\x18.skerry_go.v1.ShardRouteR\x06routes\x12+\n" +
 	"\x06stores\x18\x03 \x03(\v2\x13.skerry_go.v1.StoreR\x06stores\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"T\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\x87\x01\n" +
 	"\x12WatchRoutesRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
 	"\vkeyspace_id\x18\x02 \x01(\rR\n" +
-	"keyspaceId\"\xfd\x01\n" +
+	"keyspaceId\x12\"\n" +
+	"\n" +
+	"shards_max\x18\x03 \x01(\rH\x00R\tshardsMax\x88\x01\x01B\r\n" +
+	"\v_shards_max\"\xad\x02\n" +
 	"\x13WatchRoutesResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x120\n" +
 	"\x06routes\x18\x02 \x03(\v2\x18.skerry_go.v1.ShardRouteR\x06routes\x12+\n" +
 	"\x06stores\x18\x03 \x03(\v2\x13.skerry_go.v1.StoreR\x06stores\x12!\n" +
 	"\finitial_done\x18\x04 \x01(\bR\vinitialDone\x129\n" +
 	"\vmember_list\x18\x05 \x01(\v2\x18.skerry_go.v1.MemberListR\n" +
-	"memberListB\x88\x01\n" +
+	"memberList\x12 \n" +
+	"\ton_demand\x18\x06 \x01(\bH\x00R\bonDemand\x88\x01\x01B\f\n" +
+	"\n" +
+	"_on_demandB\x88\x01\n" +
 	"\x10com.skerry_go.v1B\x0ePlacementProtoP\x01Z\x17skerry/internal/pb/kvpb\xa2\x02\x03SXX\xaa\x02\vSkerryGo.V1\xca\x02\vSkerryGo\\V1\xe2\x02\x17SkerryGo\\V1\\GPBMetadata\xea\x02\fSkerryGo::V1b\x06proto3"
 
 var (
@@ -844,6 +884,8 @@ func file_skerry_go_v1_placement_proto_init() {
 	file_skerry_go_v1_members_proto_init()
 	file_skerry_go_v1_meta_proto_init()
 	file_skerry_go_v1_placement_proto_msgTypes[5].OneofWrappers = []any{}
+	file_skerry_go_v1_placement_proto_msgTypes[9].OneofWrappers = []any{}
+	file_skerry_go_v1_placement_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

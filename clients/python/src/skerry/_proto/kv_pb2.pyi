@@ -636,18 +636,22 @@ class LineageMark(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., bytes: _Optional[int] = ..., digest: _Optional[int] = ...) -> None: ...
 
 class ListRoutesRequest(_message.Message):
-    __slots__ = ("cluster_id", "keyspace_id", "start_key", "end_key", "limit")
+    __slots__ = ("cluster_id", "keyspace_id", "start_key", "end_key", "limit", "keys", "partial_limit")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_LIMIT_FIELD_NUMBER: _ClassVar[int]
     cluster_id: int
     keyspace_id: int
     start_key: bytes
     end_key: bytes
     limit: int
-    def __init__(self, cluster_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ...) -> None: ...
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    partial_limit: int
+    def __init__(self, cluster_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., partial_limit: _Optional[int] = ...) -> None: ...
 
 class ListRoutesResponse(_message.Message):
     __slots__ = ("error", "routes", "stores", "more")

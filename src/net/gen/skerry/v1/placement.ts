@@ -630,6 +630,16 @@ export interface ListRoutesRequest {
   endKey: Uint8Array;
   /** The maximum number of routes. 0 selects the member's default. */
   limit: number;
+  /**
+   * Encoded keys in ascending order, all inside the range. If there are any, only their shards are listed.
+   * Releases up to 0.3.0 ignore them, and list the range.
+   */
+  keys: Uint8Array[];
+  /**
+   * If it is not 0, it replaces the limit in a keyspace that has more shards than the limit. A client thus reads
+   * all routes of a small keyspace, and few of a large one. Releases up to 0.3.0 ignore it.
+   */
+  partialLimit: number;
 }
 
 /** ListRoutesResponse is one page. While more is set, the next page begins at the last shard's end_key. */
@@ -667,6 +677,11 @@ export interface GetShardByIdResponse {
 export interface WatchRoutesRequest {
   clusterId: number;
   keyspaceId: number;
+  /**
+   * While the keyspace has more shards than this, the stream carries no routes (see on_demand). If it is absent,
+   * all routes are sent. Releases up to 0.3.0 ignore it.
+   */
+  shardsMax?: number | undefined;
 }
 
 /** WatchRoutesResponse is a set of changed routes, and the stores whose address changed. */
@@ -678,6 +693,11 @@ export interface WatchRoutesResponse {
   initialDone: boolean;
   /** The placement members: in the first frame, and after each change. */
   memberList: MemberList | undefined;
+  /**
+   * Present when it changes. True means that the keyspace has more than shards_max shards, so the client must
+   * fetch routes with ListRoutes. That frame also has initial_done. False means that a full listing begins.
+   */
+  onDemand?: boolean | undefined;
 }
 
 /** ListStoreAddressesRequest requests all stores. */
@@ -6071,7 +6091,15 @@ export const LookupRouteResponse: MessageFns<LookupRouteResponse> = {
 };
 
 function createBaseListRoutesRequest(): ListRoutesRequest {
-  return { clusterId: 0, keyspaceId: 0, startKey: new Uint8Array(0), endKey: new Uint8Array(0), limit: 0 };
+  return {
+    clusterId: 0,
+    keyspaceId: 0,
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    limit: 0,
+    keys: [],
+    partialLimit: 0,
+  };
 }
 
 export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
@@ -6090,6 +6118,12 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
     }
     if (message.limit !== 0) {
       writer.uint32(40).uint32(message.limit);
+    }
+    for (const v of message.keys) {
+      writer.uint32(50).bytes(v!);
+    }
+    if (message.partialLimit !== 0) {
+      writer.uint32(56).uint32(message.partialLimit);
     }
     return writer;
   },
@@ -6147,6 +6181,22 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
             message.limit = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.partialLimit = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6169,6 +6219,8 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
     message.startKey = object.startKey ?? new Uint8Array(0);
     message.endKey = object.endKey ?? new Uint8Array(0);
     message.limit = object.limit ?? 0;
+    message.keys = object.keys?.map((e) => e) || [];
+    message.partialLimit = object.partialLimit ?? 0;
     return message;
   },
 };
@@ -6436,7 +6488,7 @@ export const GetShardByIdResponse: MessageFns<GetShardByIdResponse> = {
 };
 
 function createBaseWatchRoutesRequest(): WatchRoutesRequest {
-  return { clusterId: 0, keyspaceId: 0 };
+  return { clusterId: 0, keyspaceId: 0, shardsMax: undefined };
 }
 
 export const WatchRoutesRequest: MessageFns<WatchRoutesRequest> = {
@@ -6446,6 +6498,9 @@ export const WatchRoutesRequest: MessageFns<WatchRoutesRequest> = {
     }
     if (message.keyspaceId !== 0) {
       writer.uint32(16).uint32(message.keyspaceId);
+    }
+    if (message.shardsMax !== undefined) {
+      writer.uint32(24).uint32(message.shardsMax);
     }
     return writer;
   },
@@ -6479,6 +6534,14 @@ export const WatchRoutesRequest: MessageFns<WatchRoutesRequest> = {
             message.keyspaceId = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.shardsMax = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6498,12 +6561,13 @@ export const WatchRoutesRequest: MessageFns<WatchRoutesRequest> = {
     const message = createBaseWatchRoutesRequest();
     message.clusterId = object.clusterId ?? 0;
     message.keyspaceId = object.keyspaceId ?? 0;
+    message.shardsMax = object.shardsMax ?? undefined;
     return message;
   },
 };
 
 function createBaseWatchRoutesResponse(): WatchRoutesResponse {
-  return { error: undefined, routes: [], stores: [], initialDone: false, memberList: undefined };
+  return { error: undefined, routes: [], stores: [], initialDone: false, memberList: undefined, onDemand: undefined };
 }
 
 export const WatchRoutesResponse: MessageFns<WatchRoutesResponse> = {
@@ -6522,6 +6586,9 @@ export const WatchRoutesResponse: MessageFns<WatchRoutesResponse> = {
     }
     if (message.memberList !== undefined) {
       MemberList.encode(message.memberList, writer.uint32(42).fork()).join();
+    }
+    if (message.onDemand !== undefined) {
+      writer.uint32(48).bool(message.onDemand);
     }
     return writer;
   },
@@ -6579,6 +6646,14 @@ export const WatchRoutesResponse: MessageFns<WatchRoutesResponse> = {
             message.memberList = MemberList.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.onDemand = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6604,6 +6679,7 @@ export const WatchRoutesResponse: MessageFns<WatchRoutesResponse> = {
       object.memberList !== undefined && object.memberList !== null
         ? MemberList.fromPartial(object.memberList)
         : undefined;
+    message.onDemand = object.onDemand ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,21 @@
+import { totalmem } from 'node:os';
+import { performance } from 'node:perf_hooks';
+import { getHeapStatistics } from 'node:v8';
+import { capacitySampleMs, spareCapacityShare } from './limits.js';
+
+/** Returns a function that says whether this process has the CPU time and the memory for more clients. */
+export function measureSpareCapacity(): () => boolean {
+  // Without a limit, constrainedMemory() returns 0 or a huge number, depending on the version of Node.js.
+  const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+  let previous = performance.eventLoopUtilization();
+  let hasSpare = true;
+  return () => {
+    const { idle, active, utilization } = performance.eventLoopUtilization(previous);
+    if (idle + active < capacitySampleMs) return hasSpare;
+    previous = performance.eventLoopUtilization();
+    const heap = getHeapStatistics();
+    const shares = [utilization, heap.used_heap_size / heap.heap_size_limit, process.memoryUsage.rss() / memoryBytes];
+    hasSpare = Math.max(...shares) < spareCapacityShare;
+    return hasSpare;
+  };
+}
