@@ -1,18 +1,20 @@
 import { totalmem } from 'node:os';
-import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
+import { realEventLoopMs } from '../src/base/real_time.js';
 import { capacitySampleMs, spareCapacityShare } from './limits.js';
 
 /** Returns a function that says whether this process has the CPU time and the memory for more clients. */
 export function measureSpareCapacity(): () => boolean {
   // Without a limit, constrainedMemory() returns 0 or a huge number, depending on the version of Node.js.
   const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
-  let previous = performance.eventLoopUtilization();
+  let previous = realEventLoopMs();
   let hasSpare = true;
   return () => {
-    const { idle, active, utilization } = performance.eventLoopUtilization(previous);
+    const now = realEventLoopMs();
+    const [idle, active] = [now.idle - previous.idle, now.active - previous.active];
     if (idle + active < capacitySampleMs) return hasSpare;
-    previous = performance.eventLoopUtilization();
+    previous = now;
+    const utilization = active / (idle + active);
     const heap = getHeapStatistics();
     const shares = [utilization, heap.used_heap_size / heap.heap_size_limit, process.memoryUsage.rss() / memoryBytes];
     hasSpare = Math.max(...shares) < spareCapacityShare;

@@ -99,6 +99,11 @@ const realPerformance = Object.getPrototypeOf(performance) as Partial<typeof per
 /** Monotonic milliseconds. */
 export const realNowMs: () => number = realPerformance.now?.bind(performance) ?? performance.now.bind(performance);
 
+/** The milliseconds that the event loop has been idle and active since the process began. */
+export function realEventLoopMs(): { readonly idle: number; readonly active: number } {
+  return performance.eventLoopUtilization();
+}
+
 let dateNow: (() => number) | undefined;
 
 /** Milliseconds since the Unix epoch. A new context has its own Date, which fake timers have not replaced. */

@@ -14,6 +14,7 @@ import {
   routesPerTurnMax,
 } from '../../placement/limits.js';
 import { CatalogFeed } from '../../placement/leader/catalog_feed.js';
+import { assertMatch } from '../support/assertions.js';
 import { RouteFeed } from '../../placement/leader/route_feed.js';
 import type { WatchSink } from '../../placement/leader/route_feed.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
@@ -199,14 +200,15 @@ t.test('sends no routes while the keyspace is above the limit of a watcher', asy
   const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
   const sink = new Sink();
   feed.watch(1, false, sink, 4);
-  t.match(sink.frames.splice(0), [{ onDemand: true, initialDone: true, routes: { length: 0 } }]);
+  assertMatch(t, sink.frames, [{ onDemand: true, initialDone: true }]);
+  t.strictSame(sink.routes(), []);
   for (const shardId of [5, 4, 3]) {
     t.equal(sink.frames.length, 0);
     state.shards.drop(state.shards.find(shardId));
     feed.routeChanged(1);
     turn();
   }
-  t.match(sink.frames, [{ onDemand: false, initialDone: true }]);
+  assertMatch(t, sink.frames, [{ onDemand: false, initialDone: true }]);
   t.strictSame(sink.routes(), [1, 2]);
 });
 

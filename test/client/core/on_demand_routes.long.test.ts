@@ -6,6 +6,7 @@ import { connect, type ConnectOptions } from '../../../src/client/index.js';
 import { serverIsBusy } from '../../../src/model/wire_errors.js';
 import { ListRoutesRequest, PlacementService, WatchRoutesResponse } from '../../../src/net/gen/skerry/v1/placement.js';
 import type { RpcChannel } from '../../../src/net/rpc/channel.js';
+import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 import { dayMs, mergeFirstTwo, split, until } from './history/support.js';
@@ -163,6 +164,6 @@ test('without placement, cached routes work and a missing route fails every kind
     client.history.openSnapshot(wholeKeyspace, {}),
   ];
   for (const error of await Promise.all(calls.map((call) => errorOf(call))))
-    t.match(error, { code: 'DEADLINE_EXCEEDED', retryable: true });
-  t.match(await errorOf(client.listShards()), { code: 'PLACEMENT_UNAVAILABLE', retryable: true });
+    assertMatch(t, error, { code: 'DEADLINE_EXCEEDED', retryable: true });
+  assertMatch(t, await errorOf(client.listShards()), { code: 'PLACEMENT_UNAVAILABLE', retryable: true });
 });
