@@ -24,6 +24,7 @@ import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/t
 import type { Dial } from '../src/net/rpc/channel.js';
 import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
+import { deferDecoding } from '../src/net/transport/port/request_bounds.js';
 import { withPort } from '../src/net/transport/port/host_port.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { encodeRouteFrame } from './leader/route_listing.js';
@@ -205,11 +206,12 @@ export class PlacementServer {
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
     const watchRoutes = { ...PlacementService.watchRoutes, responseSerialize: encodeRouteFrame };
+    const storeSession = deferDecoding(PlacementService.storeSession);
     this.#grpc = await startGrpcServer({
       address: listenAddress(config),
       tls: this.#tls?.accepting,
       services: [
-        { definition: { ...PlacementService, watchRoutes }, implementation: placementService(member) },
+        { definition: { ...PlacementService, watchRoutes, storeSession }, implementation: placementService(member) },
         { definition: AccessService, implementation: accessService(member) },
         { definition: AdminService, implementation: adminService(member) },
         { definition: DashboardService, implementation: handlers },

@@ -20,6 +20,7 @@ import { PeerAddresses } from '../members/peer_addresses.js';
 import { describeContradiction, type MemberDirectories } from './member_directories.js';
 import { LeaderMirror } from '../view/leader_mirror.js';
 import { LeaderTable } from '../view/leader_table.js';
+import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leaderInitRetryMs, restoreIdIncrement } from '../limits.js';
@@ -566,7 +567,7 @@ export class PlacementMember {
     if (this.#work === work) this.#membership?.check();
     for (const keyspaceId of unfinished) {
       if (this.#work !== work || this.state.keyspaces.get(keyspaceId)?.phase !== 'planning') continue;
-      await this.proposer.propose({ kind: 'abandonKeyspace', keyspaceId });
+      await removeKeyspace(this, { kind: 'abandonKeyspace', keyspaceId });
     }
   }
 

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { CatalogRow, CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
 import { catalogCounterStep } from '../limits.js';
@@ -28,6 +29,8 @@ export interface AppliedRows extends LogPosition {
 export class CatalogFeed {
   /** The rows by their key in hexadecimal. */
   readonly #rows = new Map<string, CatalogRow>();
+  /** The XOR of the hashes of all rows except the counters, which change all the time. */
+  readonly #digest = Buffer.alloc(digestBytes);
   #position: LogPosition;
   #meta: MetaRecord;
   /** The counters as of the last change that was announced. */
@@ -59,6 +62,11 @@ export class CatalogFeed {
     return keys;
   }
 
+  /** Returns the rows that a store lacks, given the digest of the last update that it has stored. */
+  findMissing(digest: Uint8Array | undefined): Set<string> | 'all' {
+    return digest !== undefined && this.#digest.equals(digest) ? new Set([metaName]) : 'all';
+  }
+
   /** Builds an update with the given rows, or with the whole catalog. */
   update(keys: ReadonlySet<string> | 'all'): CatalogUpdate {
     const full = keys === 'all';
@@ -66,19 +74,29 @@ export class CatalogFeed {
       ? [...this.#rows.values()]
       : [...new Set([metaName, ...keys])].map((key) => this.#rows.get(key) ?? { key: Buffer.from(key, 'hex') });
     const { term, index } = this.#position;
-    return { generation: this.#meta.generation ?? 0, term, index, full, rows, rowCount: this.#rows.size };
+    const digest = Buffer.from(this.#digest);
+    return { generation: this.#meta.generation ?? 0, term, index, full, rows, rowCount: this.#rows.size, digest };
   }
 
   #mirror(rows: readonly StateRow[]): string[] {
     return rows.map(({ key, value }) => {
       const name = key.toString('hex');
+      if (name !== metaName) for (const one of [this.#rows.get(name)?.value, value]) if (one) this.#toggle(key, one);
       if (value === null) this.#rows.delete(name);
       else this.#rows.set(name, { key, value });
       return name;
     });
   }
+
+  /** Adds a row to the digest, or takes it out again. All keys have the same length. */
+  #toggle(key: Buffer, value: Uint8Array): void {
+    const hash = createHash('sha256').update(key).update(value).digest();
+    for (let at = 0; at < digestBytes; at += 4)
+      this.#digest.writeInt32LE(this.#digest.readInt32LE(at) ^ hash.readInt32LE(at), at);
+  }
 }
 
+const digestBytes = 16;
 const metaName = metaKey.toString('hex');
 
 function sumCounters({ nextId, metadataVersion }: MetaRecord): number {

@@ -6,11 +6,24 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { measureKeyspace } from '../view/keyspace_sizes.js';
 import { divideRate, type RateDemand } from './rate_shares.js';
 
-interface LimitedKeyspace extends Omit<KeyspaceAllowance, 'requestShare'> {
+interface LimitedKeyspace {
+  /**
+   * The allowance of a store without a share. Such a store led no shard of the keyspace at the last update,
+   * but may lead one now.
+   */
+  readonly common: KeyspaceAllowance;
   /** Each store's share of the rate limit. */
   readonly shares: ReadonlyMap<number, number>;
-  /** The share for a store that led no shard of the keyspace at the last update, and may lead one now. */
-  readonly defaultShare: number;
+  /** The inputs of the computation. It is repeated only if they change, or if the keyspace is in use. */
+  readonly record: KeyspaceRecord;
+  readonly shardChanges: number;
+  readonly isInUse: boolean;
+}
+
+/** The ids of the keyspaces whose allowances have changed. */
+export interface AllowanceChanges {
+  readonly onAllStores: number[];
+  readonly byStore: Map<number, number[]>;
 }
 
 const noDemand: RateDemand = { admittedPerSecond: 0, throttledPerSecond: 0 };
@@ -22,31 +35,54 @@ const noDemand: RateDemand = { admittedPerSecond: 0, throttledPerSecond: 0 };
  */
 export class KeyspaceAllowances {
   readonly #view: ClusterView;
-  #keyspaces: readonly LimitedKeyspace[] = [];
-  #fingerprint = '';
+  readonly #keyspaces = new Map<number, LimitedKeyspace>();
+  /** The inputs that all keyspaces share, as of the last update. */
+  #storeCount = 0;
+  #hasWaited = false;
 
   constructor(view: ClusterView) {
     this.#view = view;
     this.update();
   }
 
-  /** Returns true if the stores must be sent their allowances again. */
-  update(): boolean {
-    const limited = [...this.#view.state.keyspaces.all()].filter(({ limits }) => limits !== undefined);
-    const demands = limited.length === 0 ? new Map<number, Map<number, RateDemand>>() : this.#collectDemands();
-    this.#keyspaces = limited.map((keyspace) => this.#allow(keyspace, demands.get(keyspace.keyspaceId) ?? new Map()));
-    const fingerprint = JSON.stringify(this.#keyspaces.map((one) => ({ ...one, shares: [...one.shares] })));
-    const hasChanged = fingerprint !== this.#fingerprint;
-    this.#fingerprint = fingerprint;
-    return hasChanged;
+  update(): AllowanceChanges {
+    const { state, census, ageMs } = this.#view;
+    const changes: AllowanceChanges = { onAllStores: [], byStore: new Map() };
+    const hasWaited = ageMs > quotaSizesWaitMs;
+    const isSameCluster = this.#storeCount === state.stores.size && this.#hasWaited === hasWaited;
+    this.#storeCount = state.stores.size;
+    this.#hasWaited = hasWaited;
+    for (const keyspaceId of this.#keyspaces.keys()) {
+      if (state.keyspaces.get(keyspaceId)?.limits !== undefined) continue;
+      this.#keyspaces.delete(keyspaceId);
+      changes.onAllStores.push(keyspaceId);
+    }
+    let demands: Map<number, Map<number, RateDemand>> | undefined;
+    for (const record of state.keyspaces.all()) {
+      if (record.limits === undefined) continue;
+      const { keyspaceId } = record;
+      const demand = (demands ??= this.#collectDemands()).get(keyspaceId);
+      const before = this.#keyspaces.get(keyspaceId);
+      const isSame = before?.record === record && before.shardChanges === census.keyspace(keyspaceId).changes;
+      if (isSameCluster && isSame && !before.isInUse && demand === undefined) continue;
+      const after = this.#allow(record, demand ?? new Map());
+      this.#keyspaces.set(keyspaceId, after);
+      noteChanges(changes, before, after);
+    }
+    return changes;
   }
 
-  forStore(storeId: number): Allowances {
-    const keyspaces = this.#keyspaces.map(({ shares, defaultShare, ...allowance }) => ({
-      ...allowance,
-      requestShare: shares.get(storeId) ?? defaultShare,
-    }));
-    return { keyspaces };
+  /** Returns all allowances of a store, or only those of some keyspaces. */
+  forStore(storeId: number, keyspaceIds: ReadonlySet<number> | 'all'): Allowances {
+    const keyspaces: KeyspaceAllowance[] = [];
+    const removedKeyspaceIds: number[] = [];
+    for (const keyspaceId of keyspaceIds === 'all' ? this.#keyspaces.keys() : keyspaceIds) {
+      const { common, shares } = this.#keyspaces.get(keyspaceId) ?? {};
+      const requestShare = shares?.get(storeId);
+      if (common === undefined) removedKeyspaceIds.push(keyspaceId);
+      else keyspaces.push(requestShare === undefined ? common : { ...common, requestShare });
+    }
+    return keyspaceIds === 'all' ? { keyspaces } : { keyspaces, partial: { removedKeyspaceIds } };
   }
 
   /** Returns the limits and the usage of each of these keyspaces. */
@@ -70,38 +106,29 @@ export class KeyspaceAllowances {
     return this.statuses([...this.#view.state.keyspaces.all()].filter(({ limits }) => limits !== undefined));
   }
 
-  #allow({ keyspaceId, name, limits }: KeyspaceRecord, demands: ReadonlyMap<number, RateDemand>): LimitedKeyspace {
+  #allow(record: KeyspaceRecord, demands: ReadonlyMap<number, RateDemand>): LimitedKeyspace {
+    const { keyspaceId, name, limits } = record;
     const { storageBytes = 0, requestsPerSecond = 0 } = limits ?? {};
-    const { usedBytes, isMeasured, leaderStoreIds } = this.#surveyShards(keyspaceId);
-    const isReached = storageBytes > 0 && usedBytes >= storageBytes;
-    const isCertain = storageBytes === 0 || isReached || isMeasured || this.#view.ageMs > quotaSizesWaitMs;
-    const storeIds = requestsPerSecond === 0 ? [] : [...new Set([...leaderStoreIds, ...demands.keys()])];
+    const { bytes, measured, leaders, changes } = this.#view.census.keyspace(keyspaceId);
+    const isMeasured = measured === this.#view.state.shards.countShards(keyspaceId);
+    const isReached = storageBytes > 0 && bytes >= storageBytes;
+    const isCertain = storageBytes === 0 || isReached || isMeasured || this.#hasWaited;
+    const storeIds = requestsPerSecond === 0 ? [] : [...new Set([...leaders.keys(), ...demands.keys()])];
+    // The order decides the rounding of the shares, which must not change by itself.
+    storeIds.sort((a, b) => a - b);
     const shares = divideRate(
       requestsPerSecond,
       storeIds.map((storeId) => demands.get(storeId) ?? noDemand),
     );
+    const quotaReached = isCertain ? isReached : undefined;
+    const requestShare = requestsPerSecond / Math.max(1, this.#storeCount);
     return {
-      keyspaceId,
-      name,
-      storageBytes,
-      requestsPerSecond,
-      quotaReached: isCertain ? isReached : undefined,
+      common: { keyspaceId, name, storageBytes, requestsPerSecond, quotaReached, requestShare },
       shares: new Map(storeIds.map((storeId, at) => [storeId, shares[at] ?? 0])),
-      defaultShare: requestsPerSecond / Math.max(1, this.#view.state.stores.size),
+      record,
+      shardChanges: changes,
+      isInUse: demands.size > 0,
     };
-  }
-
-  #surveyShards(keyspaceId: number): { usedBytes: number; isMeasured: boolean; leaderStoreIds: Set<number> } {
-    const view = this.#view;
-    const survey = { usedBytes: 0, isMeasured: true, leaderStoreIds: new Set<number>() };
-    for (const { shardId } of view.state.shards.in(keyspaceId)) {
-      const status = view.status(shardId);
-      survey.usedBytes += status?.approximateBytes ?? 0;
-      survey.isMeasured &&= status?.sizeKnown === true;
-      const leader = view.findLeader(shardId);
-      if (leader !== undefined) survey.leaderStoreIds.add(leader.leaderStoreId);
-    }
-    return survey;
   }
 
   /** Returns the demand by keyspace and store. The last report of an absent store is out of date. */
@@ -116,5 +143,20 @@ export class KeyspaceAllowances {
       }
     }
     return demands;
+  }
+}
+
+function noteChanges(changes: AllowanceChanges, before: LimitedKeyspace | undefined, after: LimitedKeyspace): void {
+  const { keyspaceId } = after.common;
+  const fields = ['storageBytes', 'requestsPerSecond', 'quotaReached', 'requestShare'] as const;
+  if (before === undefined || fields.some((field) => before.common[field] !== after.common[field])) {
+    changes.onAllStores.push(keyspaceId);
+    return;
+  }
+  for (const storeId of new Set([...before.shares.keys(), ...after.shares.keys()])) {
+    if (before.shares.get(storeId) === after.shares.get(storeId)) continue;
+    const keyspaceIds = changes.byStore.get(storeId);
+    if (keyspaceIds === undefined) changes.byStore.set(storeId, [keyspaceId]);
+    else keyspaceIds.push(keyspaceId);
   }
 }

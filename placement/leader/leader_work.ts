@@ -22,6 +22,7 @@ import { ClusterSettings, settingsKey } from './cluster_settings.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
+import { KeyspaceDrops } from './keyspace_drops.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
 import { LogQueue } from './log_queue.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
@@ -48,7 +49,7 @@ import { Scrubber } from '../scrub/scrubber.js';
 import { FailoverPause } from './failover_pause.js';
 import { SlowStoreWatch } from './slow_store_watch.js';
 import { StoreAudit } from './store_audit.js';
-import { type SessionSink, type StoreSession, StoreSessions } from './store_sessions.js';
+import { type SessionSink, type SessionStart, type StoreSession, StoreSessions } from './store_sessions.js';
 import { TypedFailure } from '../typed_failure.js';
 
 export interface LeaderWorkSettings extends PlanningSettings {
@@ -108,6 +109,7 @@ export class LeaderWork {
   readonly #options: LeaderWorkOptions;
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   readonly #keyspaces: KeyspaceProgress;
+  readonly #drops: KeyspaceDrops;
   readonly #failoverPause = new FailoverPause();
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
@@ -191,6 +193,9 @@ export class LeaderWork {
       send: (storeId, command) => this.#directCommands.send(storeId, command),
       complete: (keyspaceId) => this.#background({ kind: 'markKeyspaceReady', keyspaceId }),
     });
+    this.#drops = new KeyspaceDrops(this.planner.table, (storeId, { keyspaceId, shardIds }) =>
+      this.#announceDrop(storeId, keyspaceId, shardIds),
+    );
     this.#applySettings();
     this.#resumeOperators();
     this.#timers.push(
@@ -224,10 +229,10 @@ export class LeaderWork {
     return this.sessions.has(storeId) && this.view.report(storeId)?.address === address;
   }
 
-  openSession(storeId: number, sink: SessionSink): StoreSession {
+  openSession(storeId: number, sink: SessionSink, start: SessionStart): StoreSession {
     this.#options.logger.info({ storeId }, 'store session opened');
     this.orphans.forgetStore(storeId);
-    return this.sessions.open(storeId, sink);
+    return this.sessions.open(storeId, sink, start);
   }
 
   /** Called when a frame of a store has arrived, but has to wait. */
@@ -258,6 +263,7 @@ export class LeaderWork {
         dropped.add(keyspaceId);
         continue;
       }
+      if (this.view.state.keyspaces.get(keyspaceId)?.isDropped === true) continue;
       const { leaderChanged, descriptorNewer } = this.view.shardReport(storeId, report);
       if (descriptorNewer && report.shard !== undefined) this.#descriptors.add(shardId, report.shard);
       if (leaderChanged) this.#leaderChanged(shardId);
@@ -302,6 +308,7 @@ export class LeaderWork {
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
+    this.#drops.stateChanged(state, changes);
     for (const shardId of changes.shards) {
       if (state.shards.get(shardId) === undefined) {
         this.planner.shardRemoved(shardId);
@@ -323,13 +330,8 @@ export class LeaderWork {
     if (changes.keyspaces.size > 0) this.#updateAllowances();
     for (const keyspaceId of changes.keyspaces) {
       const keyspace = state.keyspaces.get(keyspaceId);
-      if (keyspace !== undefined) {
-        this.#keyspaces.keyspaceChanged(keyspace);
-        continue;
-      }
-      this.#keyspaces.keyspaceRemoved(keyspaceId);
-      const removed = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
-      for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, removed);
+      if (keyspace === undefined) this.#keyspaces.keyspaceRemoved(keyspaceId);
+      else this.#keyspaces.keyspaceChanged(keyspace);
     }
   }
 
@@ -398,7 +400,7 @@ export class LeaderWork {
   }
 
   #updateAllowances(): void {
-    if (this.allowances.update()) this.sessions.allowancesChanged();
+    this.sessions.allowancesChanged(this.allowances.update());
   }
 
   #checkSlowStores(): void {

@@ -2,11 +2,17 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Runtime } from '../../src/base/runtime.js';
 import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
 import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import { type LeaderRankings, type StoreCommand, StoreSessionResponse } from '../../src/net/gen/skerry/v1/placement.js';
+import {
+  type LeaderRankings,
+  type StoreCommand,
+  type StoreSessionRequest,
+  StoreSessionResponse,
+} from '../../src/net/gen/skerry/v1/placement.js';
 import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
-import type { KeyspaceAllowances } from './keyspace_allowances.js';
+import type { AllowanceChanges, KeyspaceAllowances } from './keyspace_allowances.js';
 import { buildLeaderRankings } from './leader_rankings.js';
-import { commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
+import { changedAllowancesMax, commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
+import { PacedWork, type Steps } from '../paced_work.js';
 import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
@@ -17,6 +23,9 @@ export interface SessionSink {
   write(frame: StoreSessionResponse): boolean;
   end(): void;
 }
+
+/** What a store says in its first frame about the updates that it needs. */
+export type SessionStart = Pick<StoreSessionRequest, 'acceptsPartialAllowances' | 'catalogDigest'>;
 
 /** A store's session with this leader. */
 export interface StoreSession {
@@ -35,8 +44,9 @@ interface SessionState extends StoreSession {
   accessDue: boolean;
   /** True until the store has been sent the current cluster version. */
   versionDue: boolean;
-  /** True until the store has been sent its current allowances. */
-  allowancesDue: boolean;
+  readonly acceptsPartialAllowances: boolean;
+  /** The keyspaces whose current allowance the store has not been sent yet. */
+  allowancesDue: Set<number> | 'all';
   /** True until the store has been sent the current limit on snapshots. */
   snapshotRateDue: boolean;
   /** True until the store has been sent the current leader rankings. */
@@ -46,10 +56,13 @@ interface SessionState extends StoreSession {
   /** The sequence of the last range delete that was audited, until the store has been sent it. */
   auditedDue: number | undefined;
   blocked: boolean;
+  /** True while the session waits for its turn to send, or sends. */
+  isPumping: boolean;
 }
 
 /**
  * The leader's sessions, one per store. Commands sent in one event-loop iteration are batched into one frame.
+ * The first frames are large in a large cluster, so the sessions take turns.
  */
 export class StoreSessions {
   /** Commands that were dropped, because their store had no session or a full backlog. */
@@ -60,6 +73,7 @@ export class StoreSessions {
   /** The current rankings, once they have been built. */
   #rankings: LeaderRankings | undefined;
   readonly #runtime: Runtime;
+  readonly #paced: PacedWork;
   readonly #state: () => ClusterState;
   readonly #memberList: () => MemberList;
   readonly #onClosed: (storeId: number) => void;
@@ -77,6 +91,7 @@ export class StoreSessions {
     this.#catalog = feeds.catalog;
     this.#allowances = feeds.allowances;
     this.#runtime = runtime;
+    this.#paced = new PacedWork(runtime);
     this.#state = state;
     this.#memberList = memberList;
     this.#onClosed = onClosed;
@@ -95,7 +110,7 @@ export class StoreSessions {
   }
 
   /** Closes the store's previous session, if any: a store opens a new one only after losing the old one. */
-  open(storeId: number, sink: SessionSink): StoreSession {
+  open(storeId: number, sink: SessionSink, start: SessionStart = {}): StoreSession {
     const before = this.#byStore.get(storeId);
     if (before !== undefined) {
       before.close();
@@ -110,12 +125,14 @@ export class StoreSessions {
       membersDue: true,
       accessDue: true,
       versionDue: true,
-      allowancesDue: true,
+      acceptsPartialAllowances: start.acceptsPartialAllowances === true,
+      allowancesDue: 'all',
       snapshotRateDue: true,
       rankingsDue: true,
-      catalogDue: 'all',
+      catalogDue: this.#catalog.findMissing(start.catalogDigest),
       auditedDue: undefined,
       blocked: false,
+      isPumping: false,
       drained: () => {
         session.blocked = false;
         this.#pump(session);
@@ -172,8 +189,16 @@ export class StoreSessions {
     this.#scheduleFlush();
   }
 
-  allowancesChanged(): void {
-    for (const session of this.#byStore.values()) session.allowancesDue = true;
+  allowancesChanged({ onAllStores, byStore }: AllowanceChanges): void {
+    if (onAllStores.length + byStore.size === 0) return;
+    for (const session of this.#byStore.values()) {
+      const due = session.allowancesDue;
+      const own = byStore.get(session.storeId) ?? [];
+      const count = onAllStores.length + own.length;
+      if (due === 'all' || count === 0) continue;
+      if (!session.acceptsPartialAllowances || due.size + count > changedAllowancesMax) session.allowancesDue = 'all';
+      else for (const keyspaceId of [...onAllStores, ...own]) due.add(keyspaceId);
+    }
     this.#scheduleFlush();
   }
 
@@ -221,24 +246,38 @@ export class StoreSessions {
   }
 
   #pump(session: SessionState): void {
-    const hasPendingUpdates = (): boolean =>
+    if (session.isPumping || !this.#maySend(session)) return;
+    session.isPumping = true;
+    this.#paced.start(this.#sendFrames(session));
+  }
+
+  *#sendFrames(session: SessionState): Steps {
+    while (this.#maySend(session)) {
+      const frame = this.#frame(session);
+      session.blocked = !session.sink.write(frame);
+      yield frameWork(frame);
+    }
+    session.isPumping = false;
+  }
+
+  #maySend(session: SessionState): boolean {
+    if (session.blocked || this.#byStore.get(session.storeId) !== session) return false;
+    return (
       session.queue.length > 0 ||
       session.dirtyStores.size > 0 ||
       session.membersDue ||
       session.accessDue ||
       session.versionDue ||
-      session.allowancesDue ||
+      isDue(session.allowancesDue) ||
       session.snapshotRateDue ||
       session.rankingsDue ||
       session.auditedDue !== undefined ||
-      this.#isCatalogDue(session);
-    while (!session.blocked && hasPendingUpdates()) {
-      session.blocked = !session.sink.write(this.#frame(session));
-    }
+      this.#isCatalogDue(session)
+    );
   }
 
   #isCatalogDue({ catalogDue }: SessionState): boolean {
-    return this.#catalog.isEnabled && (catalogDue === 'all' || catalogDue.size > 0);
+    return this.#catalog.isEnabled && isDue(catalogDue);
   }
 
   #frame(session: SessionState): StoreSessionResponse {
@@ -253,8 +292,10 @@ export class StoreSessions {
     session.accessDue = false;
     const clusterVersion = session.versionDue ? state.clusterVersion : undefined;
     session.versionDue = false;
-    const allowances = session.allowancesDue ? this.#allowances.forStore(session.storeId) : undefined;
-    session.allowancesDue = false;
+    const allowances = isDue(session.allowancesDue)
+      ? this.#allowances.forStore(session.storeId, session.allowancesDue)
+      : undefined;
+    if (allowances !== undefined) session.allowancesDue = new Set();
     const snapshotBytesPerSecond = session.snapshotRateDue ? this.#snapshotRate : undefined;
     session.snapshotRateDue = false;
     const leaderRankings = session.rankingsDue ? (this.#rankings ??= buildLeaderRankings(state)) : undefined;
@@ -271,6 +312,21 @@ export class StoreSessions {
     const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough, leaderRankings };
     return { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, ...updates };
   }
+}
+
+function isDue(due: ReadonlySet<unknown> | 'all'): boolean {
+  return due === 'all' || due.size > 0;
+}
+
+/** The cost of building and encoding a frame, in visits to a shard. */
+function frameWork({ stores, catalog, allowances, commands }: StoreSessionResponse): number {
+  const rows = 4 * stores.length + (catalog?.rows.length ?? 0) + (allowances?.keyspaces.length ?? 0);
+  return commands.reduce((sum, command) => sum + commandWork(command), 4 + rows);
+}
+
+function commandWork({ command }: StoreCommand): number {
+  if (command?.$case === 'dropKeyspace') return 1 + command.value.shardIds.length / 4;
+  return command?.$case === 'createShards' ? 2 * command.value.shards.length : 1;
 }
 
 /** The response of a member that is not the leader: the leader's address, or an error if none is known. */

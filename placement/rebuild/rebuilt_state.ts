@@ -140,7 +140,8 @@ function copyKeyspaces(
   const samples = new Map(surviving.map(({ shard }) => [shard.keyspaceId, shard]));
   for (const keyspace of source.keyspaces.all()) {
     if (keyspace.phase !== 'planning') state.keyspaces.put(keyspace);
-    else if (samples.has(keyspace.keyspaceId)) state.keyspaces.put({ ...keyspace, phase: 'creating' });
+    else if (samples.has(keyspace.keyspaceId))
+      state.keyspaces.put({ ...keyspace, phase: 'creating', isDropped: undefined });
   }
   const unknown = [...samples.keys()].filter((id) => state.keyspaces.get(id) === undefined).sort((a, b) => a - b);
   const renamedKeyspaceIds = unknown.filter((id) => !source.wasDropped(id));

@@ -10,6 +10,7 @@ import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
 import type { Keyspace } from '../../src/net/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
+import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, workPerTurnMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
@@ -51,9 +52,11 @@ export function adminService(member: PlacementMember): AdminServer {
   return {
     createKeyspace: atLeader(member, methods.createKeyspace, (request, ctx) => makeKeyspace(ctx, request)),
     dropKeyspace: atLeader(member, methods.dropKeyspace, async ({ name }, { work, caller }) => {
-      const keyspace = member.state.keyspaces.findNamed(name);
+      const named = member.state.keyspaces.named(name);
+      // A repeated request waits for the drop that it began.
+      const keyspace = named?.isDropped === true ? named : member.state.keyspaces.findNamed(name);
       await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
-        member.proposer.propose({ kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }),
+        removeKeyspace(member, { kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }),
       );
       return { keyspace: keyspaceToWire(keyspace) };
     }),

@@ -1,7 +1,6 @@
-import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
+import type { ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
-import { currentRunId } from '../../src/model/lineage.js';
 import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import {
   keyspaceNotFound,
@@ -13,8 +12,6 @@ import {
 } from '../../src/model/wire_errors.js';
 import type {
   PlacementServer,
-  StoreSessionRequest,
-  StoreSessionResponse,
   WatchRoutesRequest,
   WatchRoutesResponse,
 } from '../../src/net/gen/skerry/v1/placement.js';
@@ -25,7 +22,7 @@ import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
 import type { WatchSink } from '../leader/route_feed.js';
-import { redirect, closingFrame, type StoreSession } from '../leader/store_sessions.js';
+import { PacedWork } from '../paced_work.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
@@ -34,15 +31,14 @@ import {
   checkGeneration,
   checkOwner,
   checkRegistration,
-  findForeignStoreError,
   findLineageError,
   mayReclaimAddress,
-  findStoreError,
   findTimingError,
   findVersionError,
   storeVersions,
 } from './store_checks.js';
 import { listRoutes, listStores } from './route_pages.js';
+import { StoreSessionCall } from './store_session.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
 function keyspaceRestoring(name: string): TypedError {
@@ -56,6 +52,7 @@ function keyspaceRestoring(name: string): TypedError {
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
+  const storeFrames = new PacedWork(member.options.runtime);
   return {
     getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
       clusterId: reportedClusterId(ctx),
@@ -144,7 +141,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, null)),
     })),
     watchRoutes: (call) => watchRoutes(member, call),
-    storeSession: (call) => storeSession(member, call),
+    storeSession: (call) => new StoreSessionCall(member, storeFrames, call).serve(),
   };
 }
 
@@ -227,64 +224,4 @@ function watchRoutes(
   call.on('cancelled', () => watcher.close());
   call.on('error', () => watcher.close());
   call.on('close', () => watcher.close());
-}
-
-/**
- * The first frame identifies the store. The session lasts until either side closes it or leadership is lost.
- */
-function storeSession(
-  member: PlacementMember,
-  call: ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>,
-): void {
-  let session: StoreSession | null = null;
-  let runId = 0;
-  let ended = false;
-  const end = (last: StoreSessionResponse | null): void => {
-    session?.close();
-    if (ended) return;
-    ended = true;
-    if (last !== null) call.write(last);
-    call.end();
-  };
-  call.on('data', (frame: StoreSessionRequest) => {
-    if (ended) return;
-    if (frame.clusterId !== 0) member.options.directories.storeHasCalled = true;
-    const work = member.leading;
-    if (work === null) {
-      end(redirect(member.leaderAddress()));
-      return;
-    }
-    if (session === null) {
-      const rejection =
-        authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
-        findForeignStoreError(member, work, frame) ??
-        findGenerationError(member, frame.generation) ??
-        findStoreError(member, frame.storeId) ??
-        (frame.store === undefined ? null : findVersionError(member, frame.storeId, frame.store)) ??
-        findTimingError(member, work, frame.storeId, frame.store?.raftTiming);
-      if (rejection !== null) {
-        end(closingFrame(rejection));
-        return;
-      }
-      const refusal = findLineageError(member, work, frame);
-      if (refusal !== null) {
-        end({ ...closingFrame(refusal.error), ...refusal });
-        return;
-      }
-      if (frame.lineage !== undefined) runId = currentRunId(frame.lineage);
-      session = work.openSession(frame.storeId, {
-        write: (response) => !call.destroyed && call.write(response),
-        end: () => end(null),
-      });
-      work.frame(session, frame);
-      work.sessionReady(frame.storeId, new Set(frame.held.map((h) => h.shardId)));
-      return;
-    }
-    member.options.lineage.stores.advance(session.storeId, runId, frame.logSequence ?? 0);
-    work.frame(session, frame);
-  });
-  call.on('drain', () => session?.drained());
-  call.on('end', () => end(null));
-  call.on('cancelled', () => end(null));
-  call.on('error', () => end(null));
 }

@@ -131,6 +131,7 @@ export class ClusterState {
     addShards: (command) => this.#addShards(command),
     abandonKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.findInPlanning(keyspaceId)),
     dropKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.find(keyspaceId)),
+    shrinkKeyspace: (command) => this.#shrinkKeyspace(command),
     setKeyspaceRules: (command) => this.#setKeyspaceRules(command),
     setKeyspaceLimits: (command) => this.#setKeyspaceLimits(command),
     markKeyspaceReady: ({ keyspaceId }) => this.#markKeyspaceReady(keyspaceId),
@@ -277,15 +278,33 @@ export class ClusterState {
 
   #dropKeyspace(keyspace: KeyspaceRecord): number {
     const { keyspaceId } = keyspace;
-    for (const shard of [...this.shards.in(keyspaceId)].reverse()) {
-      this.#dropShard(shard);
-      this.#endRecovery(shard.shardId);
-    }
+    this.#dropShards(keyspaceId, Infinity);
     this.shards.forgetKeyspace(keyspaceId);
     this.keyspaces.delete(keyspace);
     if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
     this.#changes.keyspaces.add(keyspaceId);
     return keyspaceId;
+  }
+
+  #shrinkKeyspace({ keyspaceId, count }: StateCommand<'shrinkKeyspace'>): number {
+    const keyspace = this.keyspaces.get(keyspaceId);
+    // A repeated request to drop the keyspace has removed the rest.
+    if (keyspace === undefined) return 0;
+    if (keyspace.isDropped !== true) this.#putKeyspace({ ...keyspace, phase: 'planning', isDropped: true });
+    this.#dropShards(keyspaceId, count);
+    const left = this.shards.countShards(keyspaceId);
+    if (left === 0) this.#dropKeyspace(keyspace);
+    return left;
+  }
+
+  #dropShards(keyspaceId: number, count: number): void {
+    const shards: ShardRecord[] = [];
+    for (const shard of this.shards.in(keyspaceId)) if (shards.push(shard) === count) break;
+    for (const shard of shards) {
+      this.#dropShard(shard);
+      this.#endRecovery(shard.shardId);
+      this.#changes.droppedShards.push(shard);
+    }
   }
 
   #setKeyspaceRules({ keyspaceId, rules }: StateCommand<'setKeyspaceRules'>): number {
@@ -314,7 +333,8 @@ export class ClusterState {
    */
   #updateShard(provided: Shard): boolean {
     const shard = toShardRecord(provided);
-    if (shard === null || this.keyspaces.get(shard.keyspaceId) === undefined) return false;
+    const keyspace = this.keyspaces.get(provided.keyspaceId);
+    if (shard === null || keyspace === undefined || keyspace.isDropped === true) return false;
     const before = this.shards.get(shard.shardId);
     if (before !== undefined && !epochIsNewer(shard.epoch, before.epoch)) return false;
     if (before !== undefined && before.keyspaceId !== shard.keyspaceId) return false;

@@ -63,6 +63,11 @@ export type PlacementCommand =
   | { readonly kind: 'abandonKeyspace'; readonly keyspaceId: number }
   /** Removes a keyspace with all of its shards; its id is never used again. Result: its id. */
   | { readonly kind: 'dropKeyspace'; readonly keyspaceId: number }
+  /**
+   * Hides a keyspace and removes `count` of its shards, and the keyspace with the last ones. Result: the
+   * number of shards that are left. It needs gradualDropVersion.
+   */
+  | { readonly kind: 'shrinkKeyspace'; readonly keyspaceId: number; readonly count: number }
   /** Result: the keyspace id. */
   | { readonly kind: 'markKeyspaceReady'; readonly keyspaceId: number }
   /** Sets the keyspace's placement rules, including its replica count. Result: the keyspace id. */

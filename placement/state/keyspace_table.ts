@@ -8,6 +8,8 @@ import type { KeyspaceRecord } from './state_records.js';
  *
  *   planning ──all shards added──▶ creating ──every shard has a leader──▶ ready
  *      └──leader changed──▶ (removed, and its name is free) ◀──dropped, in any phase
+ *
+ * A large keyspace that is dropped first returns to `planning`, which hides it while its shards are removed.
  */
 export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
   readonly #idByName = new Map<string, number>();

@@ -1,3 +1,5 @@
+import type { ShardRecord } from './state_records.js';
+
 /** The ids of the rows that commands have changed since the last takeChanges(). */
 export class StateChanges {
   meta = false;
@@ -7,6 +9,8 @@ export class StateChanges {
   readonly stores = new Set<number>();
   readonly keyspaces = new Set<number>();
   readonly shards = new Set<number>();
+  /** The last descriptors of the shards that were removed with their keyspace. */
+  readonly droppedShards: ShardRecord[] = [];
   readonly targets = new Set<number>();
   readonly recoveries = new Set<number>();
   readonly members = new Set<number>();

@@ -33,6 +33,8 @@ export interface KeyspaceRecord {
   readonly rules?: PlacementRules;
   /** Absent if the keyspace has neither a quota nor a rate limit. */
   readonly limits?: Readonly<KeyspaceLimits> | undefined;
+  /** Set while the shards of a dropped keyspace are being removed. Its phase is then `planning`. */
+  readonly isDropped?: true | undefined;
 }
 
 /** The last accepted descriptor of a shard. In a new shard, the first replica is the initial leader. */

@@ -11,6 +11,7 @@
  *   5  a merge keeps the session watermarks of both shards; early rollback of transactions
  *   6  standby keyspaces; leader fallbacks, stores that never lead, and nested spread in policies
  *   7  the lineage of a standby, and the address of its peer
+ *   8  placement drops a large keyspace with several commands
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -31,7 +32,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 7 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 8 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -74,6 +75,9 @@ export const leaderPolicyVersion = 6;
 
 /** The first version in which a standby stores its lineage and the address of its peer. */
 export const mirrorLineageVersion = 7;
+
+/** The first version in which placement removes the shards of a dropped keyspace with several commands. */
+export const gradualDropVersion = 8;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

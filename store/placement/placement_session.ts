@@ -41,7 +41,7 @@ interface PlacementSessionOptions extends Pick<
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
   readonly lineage: Pick<StoreParts['lineage'], 'present' | 'check' | 'sequence'>;
-  readonly catalog: Pick<StoredCatalog, 'update'>;
+  readonly catalog: Pick<StoredCatalog, 'update' | 'digest'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
   readonly transport: Pick<StoreParts['transport'], 'setSnapshotRate'>;
@@ -153,7 +153,13 @@ export class PlacementSession {
     reports.reset();
     activity.resend();
     audit.resend();
-    this.#send({ store: this.#options.storeReport(), held: reports.held(), lineage: this.#options.lineage.present() });
+    this.#send({
+      store: this.#options.storeReport(),
+      held: reports.held(),
+      lineage: this.#options.lineage.present(),
+      acceptsPartialAllowances: true,
+      catalogDigest: this.#options.catalog.digest,
+    });
     this.#flush();
   }
 

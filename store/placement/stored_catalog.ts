@@ -16,6 +16,11 @@ const rowsEnd = endOfPrefix(rowPrefix);
  * placement service that has lost its disks.
  */
 export class StoredCatalog {
+  /**
+   * The digest of this copy, with which placement need not send it again. It is not stored, so that the first
+   * session after a restart repairs a copy that has lost rows.
+   */
+  digest: CatalogUpdate['digest'];
   readonly #engine: Engine;
   #position = { generation: 0, index: 0 };
 
@@ -35,7 +40,10 @@ export class StoredCatalog {
    */
   async update(update: CatalogUpdate): Promise<void> {
     const { generation, index } = update;
-    if ((generation - this.#position.generation || index - this.#position.index) < 0) return;
+    const isOlder = (generation - this.#position.generation || index - this.#position.index) < 0;
+    // After an ignored update, the changes that follow it do not lead to the leader's catalog.
+    this.digest = !isOlder && (update.full || this.digest !== undefined) ? update.digest : undefined;
+    if (isOlder) return;
     this.#position = { generation, index };
     const batch = this.#engine.newBatch();
     if (update.full) batch.deleteRange(rowPrefix, rowsEnd);
@@ -44,7 +52,10 @@ export class StoredCatalog {
       if (value === undefined) batch.delete(rowKey);
       else batch.put(rowKey, Buffer.from(value));
     }
-    batch.put(headerKey, Buffer.from(CatalogUpdate.encode({ ...update, full: true, rows: [] }).finish()));
+    batch.put(
+      headerKey,
+      Buffer.from(CatalogUpdate.encode({ ...update, full: true, rows: [], digest: undefined }).finish()),
+    );
     await this.#engine.write(batch);
     await this.#engine.sync();
   }

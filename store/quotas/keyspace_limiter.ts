@@ -124,9 +124,10 @@ export class KeyspaceLimiters {
     return [...this.#byKeyspace.values()];
   }
 
-  update({ keyspaces }: Allowances): void {
+  update({ keyspaces, partial }: Allowances): void {
     const before = this.#byKeyspace;
-    this.#byKeyspace = new Map();
+    if (partial === undefined) this.#byKeyspace = new Map();
+    else for (const keyspaceId of partial.removedKeyspaceIds) before.delete(keyspaceId);
     for (const allowance of keyspaces) {
       const limiter = before.get(allowance.keyspaceId);
       limiter?.update(allowance);

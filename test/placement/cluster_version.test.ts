@@ -90,7 +90,7 @@ t.test('a placement member that is down blocks the version', async (t) => {
 });
 
 t.test('a version becomes active only after every store has recorded it', async (t) => {
-  const { cluster, group, release } = await heldCluster();
+  const { cluster, release } = await heldCluster();
   const store = await cluster.addStore('slow');
   store.recordsVersion = false;
   await release();
@@ -98,7 +98,10 @@ t.test('a version becomes active only after every store has recorded it', async 
   t.strictSame(waiting.clusterVersion, { active: 1, required: 2 });
   t.strictSame(waiting.versionBlockers, ['store 1 has not recorded cluster version 2 yet']);
   Object.assign(store, { clusterVersion: { active: 1, required: 2 }, recordsVersion: true });
-  await group.clock.advance(3_000);
+  await cluster.until(
+    'the version is raised',
+    async () => (await status(cluster)).clusterVersion?.active === latest.active,
+  );
   t.strictSame((await status(cluster)).clusterVersion, latest);
 });
 
@@ -106,9 +109,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 7: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 7: upgrade/],
-    [{ supportedVersions: { min: 8, max: 9 } }, /supports cluster versions 8 to 9, but the cluster has version 7/],
+    [{}, /supports cluster version 0, but the cluster has version 8: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 8: upgrade/],
+    [{ supportedVersions: { min: 9, max: 10 } }, /supports cluster versions 9 to 10, but the cluster has version 8/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -117,7 +120,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 7/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 8/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {

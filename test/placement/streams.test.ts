@@ -275,6 +275,7 @@ t.test('sends the commands of a turn in bounded frames, and drops those above th
   );
   sink.accepts = true;
   session.drained();
+  for (let left = sessionBacklogMax / commandsPerFrameMax; left > 0; left--) turn();
   t.equal(sink.frames.flatMap((f) => f.commands).length, sessionBacklogMax, 'the rest in order');
 });
 
@@ -328,6 +329,7 @@ t.test('a frame holds fewer commands if they are large', async (t) => {
     command: { $case: 'createShards', value: { shards, firstLeaders: [] } },
   };
   for (let i = 0; i < 32; i++) sessions.send(7, create);
+  turn();
   turn();
   t.equal(sink.frames.length, 2, '16 commands of 256 shards each');
 });

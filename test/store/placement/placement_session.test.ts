@@ -74,7 +74,7 @@ function sessionOf(
     reportIntervalMs,
     storeReport: () => StoreReport.create({ membersVersion: known.membersVersion }),
     addresses: known,
-    catalog: { update: unexpectedCall },
+    catalog: { update: unexpectedCall, digest: undefined },
     registration: { recorded: unexpectedCall },
     leaderRanks: { update: () => Promise.resolve() },
     limiters: { update: () => undefined },

@@ -30,7 +30,7 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
       memoryEstimates.set(request, bytes.length + objectBytes);
       return request;
     };
-    const requestDeserialize = (bytes: Buffer): object => {
+    const decodeOrReject = (bytes: Buffer): object => {
       try {
         return decode(bytes);
       } catch (error) {
@@ -38,6 +38,9 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
         return new UndecodableRequest(error);
       }
     };
+    const requestDeserialize = deferredMethods.has(method)
+      ? (bytes: Buffer): object => new DeferredRequest(() => decodeOrReject(bytes))
+      : decodeOrReject;
     const responseSerialize = (response: object): Buffer => {
       const bytes = method.responseSerialize(response);
       memoryEstimates.set(response, bytes.length);
@@ -46,6 +49,32 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
     return [name, { ...method, requestDeserialize, responseSerialize }] as const;
   });
   return Object.fromEntries(methods);
+}
+
+const deferredMethods = new WeakSet<object>();
+
+/** Returns a copy of a streaming method whose handler receives each message as a DeferredRequest. */
+export function deferDecoding<Method extends { readonly requestStream: true }>(method: Method): Method {
+  const deferred = { ...method };
+  deferredMethods.add(deferred);
+  return deferred;
+}
+
+/** A streamed message that its handler decodes when it has the time. The usual bounds apply. */
+export class DeferredRequest<Request> {
+  readonly #decode: () => object;
+
+  constructor(decode: () => object) {
+    this.#decode = decode;
+  }
+
+  /** If the message is malformed or too large, this fails the call and returns null. */
+  decode(call: { emit(event: 'error', status: StatusObject): unknown }): Request | null {
+    const request = this.#decode();
+    if (!(request instanceof UndecodableRequest)) return request as Request;
+    call.emit('error', request.status);
+    return null;
+  }
 }
 
 /** The approximate memory in bytes of each decoded request and each encoded response. */

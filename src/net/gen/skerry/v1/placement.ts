@@ -282,6 +282,10 @@ export interface StoreSessionRequest {
   lineage?: Lineage | undefined;
   /** The current Lineage.sequence of the store. */
   logSequence?: number | undefined;
+  /** In the first frame: whether the store understands Allowances.partial. */
+  acceptsPartialAllowances?: boolean | undefined;
+  /** In the first frame: the digest of the store's catalog. If it is current, only the counters are sent again. */
+  catalogDigest?: Uint8Array | undefined;
 }
 
 /** RangeDeleteRecords are in the order of their sequences. */
@@ -440,8 +444,8 @@ export interface DestroyReplica {
 export interface DropKeyspace {
   keyspaceId: number;
   /**
-   * The known shards of the keyspace. Needed because a replica that waits for its first snapshot does not
-   * know its keyspace.
+   * The shards of the keyspace of which the store may have a replica. Needed because a replica that waits for
+   * its first snapshot does not know its keyspace.
    */
   shardIds: number[];
 }
@@ -496,7 +500,7 @@ export interface StoreSessionResponse {
   access: AccessRules | undefined;
   /** Sent in the first frame and after each change. */
   clusterVersion: ClusterVersion | undefined;
-  /** From cluster version 3: the whole catalog in the first frame, and its changes afterwards. */
+  /** From cluster version 3: what the store lacks of the catalog in the first frame, and its changes afterwards. */
   catalog?: CatalogUpdate | undefined;
   /** Sent in the first frame and after each change. */
   allowances?: Allowances | undefined;
@@ -535,6 +539,14 @@ export interface RankedStores {
 /** Allowances lists all keyspaces with limits. It replaces the previous list. */
 export interface Allowances {
   keyspaces: KeyspaceAllowance[];
+  /** If present, only the changed keyspaces are listed, and the others keep their allowances. */
+  partial?: PartialAllowances | undefined;
+}
+
+/** PartialAllowances completes a list of changed allowances. */
+export interface PartialAllowances {
+  /** The keyspaces that no longer have limits. */
+  removedKeyspaceIds: number[];
 }
 
 /** KeyspaceAllowance tells one store how to enforce the limits of a keyspace. */
@@ -567,6 +579,8 @@ export interface CatalogUpdate {
   rows: CatalogRow[];
   /** The number of rows in the catalog after this update. It reveals a copy that has lost rows. */
   rowCount: number;
+  /** Identifies the rows after this update, apart from the counters. */
+  digest?: Uint8Array | undefined;
 }
 
 /** CatalogRow is one record of the placement state. */
@@ -2670,6 +2684,8 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     rangeDeletes: undefined,
     lineage: undefined,
     logSequence: undefined,
+    acceptsPartialAllowances: undefined,
+    catalogDigest: undefined,
   };
 }
 
@@ -2720,6 +2736,12 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.logSequence !== undefined) {
       writer.uint32(112).uint64(message.logSequence);
+    }
+    if (message.acceptsPartialAllowances !== undefined) {
+      writer.uint32(120).bool(message.acceptsPartialAllowances);
+    }
+    if (message.catalogDigest !== undefined) {
+      writer.uint32(130).bytes(message.catalogDigest);
     }
     return writer;
   },
@@ -2859,6 +2881,22 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.logSequence = longToNumber(reader.uint64());
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.acceptsPartialAllowances = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.catalogDigest = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2898,6 +2936,8 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     message.lineage =
       object.lineage !== undefined && object.lineage !== null ? Lineage.fromPartial(object.lineage) : undefined;
     message.logSequence = object.logSequence ?? undefined;
+    message.acceptsPartialAllowances = object.acceptsPartialAllowances ?? undefined;
+    message.catalogDigest = object.catalogDigest ?? undefined;
     return message;
   },
 };
@@ -5275,13 +5315,16 @@ export const RankedStores: MessageFns<RankedStores> = {
 };
 
 function createBaseAllowances(): Allowances {
-  return { keyspaces: [] };
+  return { keyspaces: [], partial: undefined };
 }
 
 export const Allowances: MessageFns<Allowances> = {
   encode(message: Allowances, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.keyspaces) {
       KeyspaceAllowance.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.partial !== undefined) {
+      PartialAllowances.encode(message.partial, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -5307,6 +5350,14 @@ export const Allowances: MessageFns<Allowances> = {
             message.keyspaces.push(KeyspaceAllowance.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.partial = PartialAllowances.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5325,6 +5376,79 @@ export const Allowances: MessageFns<Allowances> = {
   fromPartial(object: DeepPartial<Allowances>): Allowances {
     const message = createBaseAllowances();
     message.keyspaces = object.keyspaces?.map((e) => KeyspaceAllowance.fromPartial(e)) || [];
+    message.partial =
+      object.partial !== undefined && object.partial !== null
+        ? PartialAllowances.fromPartial(object.partial)
+        : undefined;
+    return message;
+  },
+};
+
+function createBasePartialAllowances(): PartialAllowances {
+  return { removedKeyspaceIds: [] };
+}
+
+export const PartialAllowances: MessageFns<PartialAllowances> = {
+  encode(message: PartialAllowances, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.removedKeyspaceIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.removedKeyspaceIds) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PartialAllowances {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePartialAllowances();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.removedKeyspaceIds.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.removedKeyspaceIds.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PartialAllowances>): PartialAllowances {
+    return PartialAllowances.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PartialAllowances>): PartialAllowances {
+    const message = createBasePartialAllowances();
+    message.removedKeyspaceIds = object.removedKeyspaceIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -5445,7 +5569,7 @@ export const KeyspaceAllowance: MessageFns<KeyspaceAllowance> = {
 };
 
 function createBaseCatalogUpdate(): CatalogUpdate {
-  return { generation: 0, term: 0, index: 0, full: false, rows: [], rowCount: 0 };
+  return { generation: 0, term: 0, index: 0, full: false, rows: [], rowCount: 0, digest: undefined };
 }
 
 export const CatalogUpdate: MessageFns<CatalogUpdate> = {
@@ -5467,6 +5591,9 @@ export const CatalogUpdate: MessageFns<CatalogUpdate> = {
     }
     if (message.rowCount !== 0) {
       writer.uint32(48).uint32(message.rowCount);
+    }
+    if (message.digest !== undefined) {
+      writer.uint32(58).bytes(message.digest);
     }
     return writer;
   },
@@ -5532,6 +5659,14 @@ export const CatalogUpdate: MessageFns<CatalogUpdate> = {
             message.rowCount = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.digest = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5555,6 +5690,7 @@ export const CatalogUpdate: MessageFns<CatalogUpdate> = {
     message.full = object.full ?? false;
     message.rows = object.rows?.map((e) => CatalogRow.fromPartial(e)) || [];
     message.rowCount = object.rowCount ?? 0;
+    message.digest = object.digest ?? undefined;
     return message;
   },
 };

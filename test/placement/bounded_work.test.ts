@@ -1,0 +1,142 @@
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
+import type { PageContext } from '../../placement/dashboard/page_query.js';
+import { buildPage } from '../../placement/dashboard/pages.js';
+import { LeaderWork } from '../../placement/leader/leader_work.js';
+import { checksPerTickMax, loadSampleMs, workPerTurnMax } from '../../placement/limits.js';
+import { placementRegistry } from '../../placement/placement_metrics.js';
+import { examineWithoutLeader } from '../../placement/services/cluster_status.js';
+import { furtherTest } from '../support/rounds.js';
+import { LargeCluster, reportFrames } from './support/large_cluster.js';
+
+/*
+ * Every record of a shard is behind a Map or a Set, so the lookups and iteration steps of all collections
+ * measure work without a clock. A walk over the shards costs at least one unit for each.
+ */
+let work = 0;
+
+function countCalls(prototype: object, name: string): void {
+  const original = Reflect.get(prototype, name) as (...args: unknown[]) => unknown;
+  Reflect.set(prototype, name, function counted(this: unknown, key: unknown): unknown {
+    work++;
+    return original.call(this, key);
+  });
+}
+
+countCalls(Map.prototype, 'get');
+countCalls(Set.prototype, 'has');
+for (const iterator of [new Map().keys(), new Set().keys()])
+  countCalls(Object.getPrototypeOf(iterator) as object, 'next');
+
+/** The most work between two returns to the event loop, by request or by the source text of a timer. */
+let most = new Map<string, number>();
+let request = '';
+
+function endTask(name = request): void {
+  const done = work;
+  most.set(name, Math.max(done, most.get(name) ?? 0));
+  work = 0;
+}
+
+const runtime = VirtualRuntime.prototype;
+const [every, nextTurn] = [Reflect.get(runtime, 'every'), Reflect.get(runtime, 'nextTurn')];
+runtime.every = function (periodMs, fn) {
+  return every.call(this, periodMs, () => {
+    endTask();
+    fn();
+    endTask(`the timer ${String(fn)}`);
+  });
+};
+runtime.nextTurn = function (fn) {
+  nextTurn.call(this, () => {
+    endTask();
+    fn();
+  });
+};
+
+async function measure(name: string, run: () => Promise<unknown>): Promise<void> {
+  request = name;
+  work = 0;
+  await run();
+  endTask();
+  request = '';
+}
+
+/** A little more than three slices, so that every sliced walk reaches its limit. */
+const shardsPerFiveStores = 3 * Math.max(checksPerTickMax, workPerTurnMax) + 12;
+
+/** Runs the handlers of a cluster whose stores have the same number of replicas at every scale. */
+async function measureHandlers(scale: number): Promise<Map<string, number>> {
+  const cluster = await LargeCluster.start(5 * scale);
+  const { scripted, member, storeIds } = cluster;
+  const { clock } = scripted.group;
+  const shards = cluster.addKeyspace('large', scale * shardsPerFiveStores, 1_000);
+  const frames = storeIds.map((storeId) => reportFrames(shards, storeId));
+  const sessions = storeIds.map((storeId) => cluster.connect(storeId, { acceptsPartialAllowances: true }));
+  most = new Map();
+  const call = async (...args: Parameters<typeof scripted.call<object, { error: unknown }>>): Promise<void> => {
+    const { error } = await scripted.call(...args);
+    if (error !== undefined) throw new Error(`${request}: ${JSON.stringify(error)}`);
+  };
+  const admin = (name: string, method: keyof typeof AdminService, part: object): Promise<void> =>
+    measure(name, () => call(AdminService[method] as never, part));
+
+  await measure('the first reports', () => {
+    sessions.forEach((session, at) => frames[at]?.forEach((frame) => session.send(frame)));
+    return clock.settle();
+  });
+  await measure('background work', () => clock.advance(loadSampleMs));
+  const { isComplete, unhealthy } = cluster.work.view.census;
+  if (!isComplete || unhealthy.withoutLeader > 0) throw new Error('the cluster has not become healthy');
+  await measure('the start of a leader', async () => {
+    const { state, leaders, proposer, options } = member;
+    const callbacks = { routeChanged: () => 0, notifyWaiters: () => 0, memberList: () => member.memberList() };
+    const applied = { term: 1, index: 1 };
+    const next = new LeaderWork({ ...options, ...callbacks, state: () => state, applied, leaders, proposer });
+    await clock.settle();
+    next.close('');
+  });
+  await measure('a scrape', () => clock.resolve(placementRegistry(member).metrics()));
+  await admin('status', 'getClusterStatus', {});
+  await measure('status without a leader', () => clock.resolve(member.paced.run(examineWithoutLeader(member))));
+  const context = { member, work: cluster.work, caller: {} } as PageContext;
+  const query = { keyspace: 'large', store: '1', shard: `${must(shards[0], 'a shard').shardId}` };
+  for (const page of ['overview', 'stores', 'store', 'keyspaces', 'keyspace', 'keys', 'shard', 'moves', 'placement']) {
+    await measure(`the page ${page}`, () => clock.resolve(member.paced.run(buildPage(context, page, query))));
+  }
+  await admin('a page of shards', 'listShards', { limit: 10 });
+  await admin('a page of the shards of a keyspace', 'listShards', { keyspace: 'large', limit: 10 });
+  await admin('a page of the shards of a store', 'listShards', { storeId: 1, limit: 10 });
+  await admin('the limits of a keyspace', 'getKeyspaceLimits', { keyspace: 'large' });
+  await admin('a new keyspace', 'createKeyspace', { name: 'new', partitioning: Partitioning.HASH, shards: 16 });
+  await admin('dropping a small keyspace', 'dropKeyspace', { name: 'new' });
+  await measure('the loss of all stores', async () => {
+    cluster.work.view.setTime(clock.nowMs + 60_000);
+    await call(AdminService.getClusterStatus as never, {});
+  });
+  await admin('dropping a large keyspace', 'dropKeyspace', { name: 'large' });
+  most.delete('');
+  for (const machine of scripted.group.machines) machine.powerCut();
+  return most;
+}
+
+t.test('the meter notices a walk over a collection', async (t) => {
+  const ids = new Set(Array.from({ length: 1_000 }, (_, at) => at));
+  await measure('a copy', () => Promise.resolve([...ids]));
+  t.ok(must(most.get('a copy'), 'a measurement') >= ids.size);
+});
+
+furtherTest(t, 'no handler of the leader does more work at once in a cluster with more shards', async (t) => {
+  const small = await measureHandlers(1);
+  const large = await measureHandlers(2);
+  t.ok(large.size > 25, 'the timers are measured as well');
+  // Some handlers visit each store, which costs far less than a visit to each added shard.
+  const allowed = shardsPerFiveStores / 2;
+  for (const [name, done] of large) {
+    const before = small.get(name) ?? 0;
+    t.ok(done - before < allowed, `${name}: ${before} and ${done}`);
+  }
+});

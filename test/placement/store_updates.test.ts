@@ -1,0 +1,128 @@
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import type { Allowances, CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
+import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
+import { allowanceIntervalMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
+import { StoredCatalog } from '../../store/placement/stored_catalog.js';
+import { KeyspaceLimiters } from '../../store/quotas/keyspace_limiter.js';
+import { type DirectSession, LargeCluster, reportFrames } from './support/large_cluster.js';
+import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
+
+const takeAllowances = ({ responses }: DirectSession): Allowances[] =>
+  responses.splice(0).flatMap(({ allowances }) => allowances ?? []);
+const namesIn = (updates: readonly Allowances[]): string[][] =>
+  updates.map(({ keyspaces }) => keyspaces.map(({ name }) => name));
+
+t.test('a store is sent only its changed allowances, and a store of release 0.3.0 all of them', async (t) => {
+  const cluster = await LargeCluster.start(3);
+  const { clock } = cluster.scripted.group;
+  const keyspaceId = must(cluster.addKeyspace('busy', 1, 100)[0], 'a shard').keyspaceId;
+  cluster.addKeyspace('idle', 1, 100);
+  await clock.advance(allowanceIntervalMs);
+  const [current, released, unused] = [
+    cluster.connect(1, { acceptsPartialAllowances: true }),
+    cluster.connect(2),
+    cluster.connect(3),
+  ];
+  const limiters = new KeyspaceLimiters({ nowMs: () => clock.nowMs });
+  const receive = async (): Promise<string[][][]> => {
+    await clock.advance(allowanceIntervalMs);
+    const updates = [current, released, unused].map(takeAllowances);
+    for (const update of updates[0] ?? []) limiters.update(update);
+    return updates.map(namesIn);
+  };
+  const limited = (): string[] => limiters.all().map(({ name }) => name);
+  const all = [['busy', 'idle']];
+  t.strictSame(await receive(), [all, all, all]);
+
+  const rates = { keyspaces: [{ keyspaceId, admittedPerSecond: 10, throttledPerSecond: 0 }] };
+  for (const session of [current, released]) session.heartbeat({ rates });
+  t.strictSame(await receive(), [[['busy']], all, []]);
+  t.strictSame(limited(), ['busy', 'idle']);
+  t.strictSame(await receive(), [[], [], []], 'the demand is steady');
+  released.heartbeat();
+  t.strictSame(await receive(), [[['busy']], all, []], 'the demand of one store has ended');
+
+  await cluster.scripted.call(AdminService.setKeyspaceLimits, { keyspace: 'idle', requestsPerSecond: 0 });
+  t.strictSame(await receive(), [[[]], [['busy']], [['busy']]]);
+  t.strictSame(limited(), ['busy']);
+});
+
+t.test('a store that reconnects gets the catalog again only if it has changed', async (t) => {
+  const cluster = await LargeCluster.start(3);
+  const { scripted } = cluster;
+  const catalog = new StoredCatalog(new MemoryEngine());
+  const reconnect = async (): Promise<CatalogUpdate> => {
+    const session = cluster.connect(1, { catalogDigest: catalog.digest });
+    await scripted.group.clock.settle();
+    session.emit('cancelled');
+    const update = must(session.responses[0]?.catalog, 'a catalog');
+    await catalog.update(update);
+    return update;
+  };
+  const first = await reconnect();
+  t.ok(first.full);
+  const second = await reconnect();
+  t.strictSame([second.full, second.rows.length], [false, 1], 'only the counters');
+  t.equal((await catalog.read())?.rows.length, first.rows.length);
+  cluster.addKeyspace('new', 1);
+  await scripted.call(AdminService.setKeyspaceLimits, { keyspace: 'new', requestsPerSecond: 5 });
+  t.ok((await reconnect()).full);
+
+  await catalog.update(first);
+  await catalog.update({ ...second, index: Number.MAX_SAFE_INTEGER });
+  t.equal(catalog.digest, undefined, 'the changes after an ignored update prove nothing');
+});
+
+t.test('the frames of a store wait for their turn, and a long wait does not disconnect it', async (t) => {
+  const cluster = await LargeCluster.start(3);
+  const { clock } = cluster.scripted.group;
+  const [frame = {}] = reportFrames(cluster.addKeyspace('one', 1), 1);
+  const session = cluster.connect(1);
+  const { view } = cluster.work;
+  await clock.advance(0.9 * view.times.storeDisconnectMs);
+  const large = { noLongerLed: new Array<number>(5_000).fill(0) };
+  session.send(large);
+  for (let sent = 0; sent < waitingFramesMax; sent++) session.send(frame);
+  t.equal(view.census.reported, 0);
+  t.ok(session.isPaused);
+  await clock.advance(0.2 * view.times.storeDisconnectMs);
+  t.equal(view.census.reported, 1);
+  t.notOk(session.isPaused);
+  t.ok(view.isConnected(1));
+});
+
+t.test('a large keyspace is dropped in steps, and each store is sent only its own shards', async (t) => {
+  const cluster = await LargeCluster.start(5);
+  const { scripted, member } = cluster;
+  const shards = cluster.addKeyspace('large', shardsPerDropMax + 5);
+  const { keyspaceId } = must(shards[0], 'a shard');
+  const session = cluster.connect(1);
+  const drops = (): unknown[] =>
+    session.responses.flatMap(({ commands }) => commands.map(({ command }) => command?.value));
+  const shardIds = [...member.state.shards.idsOn(1)];
+  const shrink = member.proposer.propose({ kind: 'shrinkKeyspace', keyspaceId, count: 2 });
+  const left = await scripted.group.clock.resolve(shrink);
+  t.equal(reasonOf((await scripted.call(AdminService.listShards, { keyspace: 'large' })).error), 'keyspaceNotFound');
+  await scripted.group.clock.resolve(member.proposer.propose({ kind: 'updateShards', shards: shards.slice(0, 2) }));
+  t.equal(member.state.shards.size, left, 'a report does not bring a shard back');
+  t.strictSame(drops(), [], 'the stores keep their data until the end');
+
+  t.equal(reasonOf((await scripted.call(AdminService.dropKeyspace, { name: 'large' })).error), 'none');
+  t.strictSame([member.state.shards.size, member.state.keyspaces.size], [0, 0]);
+  t.strictSame(drops(), [{ keyspaceId, shardIds }]);
+});
+
+t.test('a new leader finishes a drop', async (t) => {
+  const cluster = await ScriptedCluster.start(3);
+  const { group } = cluster;
+  const { keyspaceId } = must((await cluster.createKeyspace('old')).keyspace, 'a keyspace');
+  const machine = group.leader;
+  await group.clock.resolve(group.memberOf(machine).proposer.propose({ kind: 'shrinkKeyspace', keyspaceId, count: 1 }));
+  machine.powerCut();
+  machine.boot();
+  await group.untilLed();
+  await cluster.until('the keyspace is gone', () => group.memberOf(machine).state.wasDropped(keyspaceId));
+  t.equal(group.memberOf(machine).state.shards.size, 0);
+});
