@@ -6,7 +6,7 @@ import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtua
 import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { SimCluster } from '../sim/cluster.js';
 import { parseLabels } from './support/labels.js';
-import { variants } from '../support/rounds.js';
+import { furtherTest, variants } from '../support/rounds.js';
 
 const shards = 24;
 const twoSites = 'leader: [{ zone: a }, { zone: b }], never_lead: { zone: tie }';
@@ -103,7 +103,7 @@ void t.test('without leader rules, the third store wins some of these elections'
   t.equal(sites.leaders('b') + sites.leaders('tie'), shards);
 });
 
-for (const zones of ['a b tie', 'a a b b tie']) {
+for (const zones of variants(['a b tie', 'a a b b tie'])) {
   void t.test(`a tie-breaker that alone has the newest log wins, and hands over: zones ${zones}`, async (t) => {
     const sites = await start(t, zones);
     const cutMs = 400;
@@ -118,7 +118,7 @@ for (const zones of ['a b tie', 'a a b b tie']) {
   });
 }
 
-void t.test('a preferred voter that cannot win delays the election, but does not prevent it', async (t) => {
+furtherTest(t, 'a preferred voter that cannot win delays the election, but does not prevent it', async (t) => {
   const sites = await start(t, 'a b tie tie tie');
   const [a, b] = [must(sites.inZone('a')[0], 'a store'), must(sites.inZone('b')[0], 'a store')];
   // The fallback reaches one other voter, which is too few.

@@ -4,6 +4,7 @@ import type { TestCluster } from '../../src/testing/index.js';
 import { denoKvFor } from '../frontends/deno_kv/support.js';
 import { redisFor } from '../frontends/redis/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
+import { furtherTest } from '../support/rounds.js';
 
 /** Sets limits, and waits until the stores enforce them. */
 async function limit(t: Test, cluster: TestCluster, keyspace: string, limits: KeyspaceLimitsOptions): Promise<void> {
@@ -50,7 +51,7 @@ t.test('Redis replies OOM at the quota, and the commands that remove data work',
   t.equal(await redis.set('new', 'v'), 'OK');
 });
 
-t.test('the rate limit also applies to Redis reads from the memory of the store', async (t) => {
+furtherTest(t, 'the rate limit also applies to Redis reads from the memory of the store', async (t) => {
   const { cluster, ports, connect } = await redisFor(t, {}, 3);
   await connect().set('key', 'value');
   await limit(t, cluster, 'redis', { requestsPerSecond: 30 });

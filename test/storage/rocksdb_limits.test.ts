@@ -8,7 +8,7 @@ import { type Engine, EngineError } from '../../src/storage/engine.js';
 import { messageBytesMax } from '../../src/storage/limits.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { testedBinding } from './tested_binding.js';
-import { furtherTest } from '../support/rounds.js';
+import { furtherTest, variants } from '../support/rounds.js';
 
 const codeOf = (error: unknown): string => (error instanceof EngineError ? error.code : String(error));
 
@@ -119,7 +119,7 @@ furtherTest(t, 'a scan over many tombstones yields to other requests and finds t
   });
 });
 
-for (const reverse of [false, true]) {
+for (const reverse of variants([false, true])) {
   void t.test(`a slow scan sees all of a later batch or nothing of it, reverse: ${String(reverse)}`, async (t) => {
     await withEngine({}, async (engine) => {
       const count = 200_000;

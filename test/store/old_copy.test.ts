@@ -5,6 +5,7 @@ import { lineageRunsMax } from '../../src/model/lineage.js';
 import { logDirectory, type Machine, type Storage } from '../../src/testing/machines/machine.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { cloneStore } from '../sim/directory_copies.js';
+import { furtherTest } from '../support/rounds.js';
 
 /** Long enough for a log to advance, and for its witnesses to save that. */
 const witnessedMs = 7_000;
@@ -119,7 +120,7 @@ t.test('an old copy that an administrator accepts has its replica replaced, and 
   await untilRefused(follower);
 });
 
-t.test('all machines can be restored from snapshots of different times', async (t) => {
+furtherTest(t, 'all machines can be restored from snapshots of different times', async (t) => {
   const { clock, cluster, client, write, untilHealthy } = await start(t, 3);
   const snapshots = new Map<Machine, Storage>();
   for (const machine of cluster.machines) {

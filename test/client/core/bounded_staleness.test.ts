@@ -4,6 +4,7 @@ import type { Kv, ReadOptions } from '../../../src/client/index.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import { assertRejects } from '../../support/assertions.js';
 import { countersOf, testInZones, timed, type ZonedWorld } from '../support/zoned_world.js';
+import { variants } from '../../support/rounds.js';
 
 const second = { maxStaleness: 1_000 };
 const twoShards = { splitKeys: ['m'] };
@@ -146,7 +147,7 @@ const stops: Record<string, (machine: StoreMachine) => void> = {
   },
 };
 
-for (const [name, stop] of Object.entries(stops)) {
+for (const [name, stop] of variants(Object.entries(stops))) {
   testInZones(t, `${name} counts towards the age of a proof`, async (t, zones) => {
     const { world, near, writer, reader, isolate } = zones;
     await writer.set('key', 'old');

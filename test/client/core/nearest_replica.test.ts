@@ -7,6 +7,7 @@ import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { countersOf, testInZones, timed, type ZonedWorld } from '../support/zoned_world.js';
+import { variants } from '../../support/rounds.js';
 
 const levels: Record<string, ReadOptions> = {
   follower: { consistency: 'follower' },
@@ -27,7 +28,7 @@ async function findServers({ world }: ZonedWorld, kv: Kv, options: ReadOptions, 
 
 const apart = (...pairs: [StoreMachine, number][]): Map<StoreMachine, number> => new Map(pairs);
 
-for (const [level, options] of Object.entries(levels)) {
+for (const [level, options] of variants(Object.entries(levels))) {
   testInZones(t, `${level} reads go to the client's zone, or else by round trips`, async (t, zones) => {
     const { leader, near, other, reader, open } = zones;
     await reader.set('key', 'connects to the leader first');

@@ -12,6 +12,7 @@ import {
 import { sortPaced } from '../../../src/frontends/redis/algorithms/merge_sort.js';
 import { assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const { connect, ports } = await redisFor(t, {}, 2);
 const redis = connect();
@@ -119,7 +120,7 @@ t.test(
   },
 );
 
-t.test('a search with COUNT finds the nearest of several pages of members', async (t) => {
+furtherTest(t, 'a search with COUNT finds the nearest of several pages of members', async (t) => {
   await redis.geoadd('line', ...range(2_500, (at) => [10 + at / 1_000, 50, `m${at}`]).flat());
   const found = await redis.geosearch('line', 'FROMMEMBER', 'm2499', 'BYRADIUS', 500, 'km', 'COUNT', 3);
   t.strictSame(found, ['m2499', 'm2498', 'm2497']);

@@ -91,7 +91,7 @@ t.test('concurrent SPOP calls return each member once', async (t) => {
   t.equal(await redis.exists('s'), 0);
 });
 
-t.test('combines sets that are larger than one scan page', async (t) => {
+furtherTest(t, 'combines sets that are larger than one scan page', async (t) => {
   const numbers = (from: number, to: number): string[] =>
     Array.from({ length: to - from }, (_, at) => String(from + at));
   await redis.sadd('low', ...numbers(0, 2_500));

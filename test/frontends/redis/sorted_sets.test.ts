@@ -4,6 +4,7 @@ import { encodeScore } from '../../../src/frontends/redis/data/sorted_set.js';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const redis = (await redisFor(t)).connect();
 t.beforeEach(() => redis.flushall());
@@ -153,7 +154,7 @@ t.test('ranges and ranks of a large set are correct from either end', async (t) 
   t.equal(await redis.zcount('z', '(10', 1_990), 1_980);
 });
 
-t.test('adds and removes thousands of elements at once, and keeps the expiry', async (t) => {
+furtherTest(t, 'adds and removes thousands of elements at once, and keeps the expiry', async (t) => {
   const elements = Array.from({ length: rowsInPlaceMax }, (_, at) => [at, String(at)]);
   t.equal(await redis.zadd('z', ...elements.flat()), elements.length);
   await redis.expire('z', 1_000);

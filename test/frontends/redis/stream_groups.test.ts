@@ -6,6 +6,7 @@ import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 let version = 3;
 const { cluster, connect, ports } = await redisFor(t, { clusterVersion: () => version }, 2);
@@ -81,7 +82,7 @@ t.test('a blocked consumer wakes when its group is rewound, and fails when the g
   }
 });
 
-t.test('pending entries in many blocks agree with a model', async (t) => {
+furtherTest(t, 'pending entries in many blocks agree with a model', async (t) => {
   await fill('s', 600);
   await redis.xgroup('CREATE', 's', 'g', 0);
   const owners = new Map((await readIds(redis, 'a', 'STREAMS', 's', '>')).map((id) => [id, 'a']));
@@ -104,7 +105,7 @@ t.test('pending entries in many blocks agree with a model', async (t) => {
   }
 });
 
-t.test('groups survive a trim that copies the stream, and leave no rows behind', async (t) => {
+furtherTest(t, 'groups survive a trim that copies the stream, and leave no rows behind', async (t) => {
   const client = await SkerryClient.connect({ ...cluster.connection, keyspace: 'redis' });
   t.teardown(() => client.close());
   const count = rowsInPlaceMax + 10;

@@ -31,6 +31,7 @@ import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { dialRaw } from './support/raw.js';
 import { echoMethod, echoService } from './support/echo.js';
 import { testDirectory } from '../../support/test_directory.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const runtime = nodeRuntime();
 const directory = testDirectory(t);
@@ -305,45 +306,49 @@ t.test('a revoked key is rejected in every certificate, and its open connections
   t.match(await frameTo(address, withRevocation), /its key was revoked/);
 });
 
-t.test('gRPC calls convert the certificate once per connection, and a revocation still ends them', async (t) => {
-  const revoked = join(directory, 'revoked_later.pem');
-  await writeFile(revoked, '');
-  const echo: handleUnaryCall<Buffer, Buffer> = (call, respond) =>
-    respond(null, Buffer.from(JSON.stringify(getCallIdentity(call))));
-  const server = await startGrpcServer({
-    address: '127.0.0.1:0',
-    services: [{ ...echoService, implementation: { echo, echoForServers: echo } }],
-    tls: serverTls({ revoked }).accepting,
-    closeGraceMs: 0,
-  });
-  t.teardown(() => server.close());
-  const address = `127.0.0.1:${server.port}`;
-  const open = (sources: TlsSources): RpcChannel => {
-    const channel = dialGrpc(runtime, dialler(sources))(address);
-    t.teardown(() => channel.close());
-    return channel;
-  };
-  const identify = (channel: RpcChannel): Promise<string> =>
-    channel.unary(echoMethod.any, Buffer.alloc(0), { timeoutMs: 10_000 }).then(String, String);
-  const [ofAda, ofStore] = [open(ada), open(store)];
-  for (const channel of [ofAda, ofStore]) t.equal(await channel.connected(10_000), null);
-  const expected = ['{"kind":"user","name":"ada"}', '{"kind":"server","role":"store"}'];
-  const { getPeerCertificate } = TLSSocket.prototype as { getPeerCertificate: (this: TLSSocket) => unknown };
-  const conversions = t.capture(TLSSocket.prototype, 'getPeerCertificate', getPeerCertificate);
-  const third = open(ada);
-  t.equal(await third.connected(10_000), null);
-  t.equal(await identify(third), expected[0]);
-  t.ok(conversions().length > 0, 'the first call converts the certificate');
-  for (let call = 0; call < 3; call++) t.equal(await identify(third), expected[0]);
-  t.equal(conversions().length, 0, 'later calls do not');
-  t.strictSame([await identify(ofAda), await identify(ofStore)], expected, 'each connection has its own identity');
-  const expired = { ca, ...certificatePaths(old, 'user-ada') };
-  t.match(await callTo(address, expired), /CERT_HAS_EXPIRED/, 'the same key is checked again on a new connection');
+furtherTest(
+  t,
+  'gRPC calls convert the certificate once per connection, and a revocation still ends them',
+  async (t) => {
+    const revoked = join(directory, 'revoked_later.pem');
+    await writeFile(revoked, '');
+    const echo: handleUnaryCall<Buffer, Buffer> = (call, respond) =>
+      respond(null, Buffer.from(JSON.stringify(getCallIdentity(call))));
+    const server = await startGrpcServer({
+      address: '127.0.0.1:0',
+      services: [{ ...echoService, implementation: { echo, echoForServers: echo } }],
+      tls: serverTls({ revoked }).accepting,
+      closeGraceMs: 0,
+    });
+    t.teardown(() => server.close());
+    const address = `127.0.0.1:${server.port}`;
+    const open = (sources: TlsSources): RpcChannel => {
+      const channel = dialGrpc(runtime, dialler(sources))(address);
+      t.teardown(() => channel.close());
+      return channel;
+    };
+    const identify = (channel: RpcChannel): Promise<string> =>
+      channel.unary(echoMethod.any, Buffer.alloc(0), { timeoutMs: 10_000 }).then(String, String);
+    const [ofAda, ofStore] = [open(ada), open(store)];
+    for (const channel of [ofAda, ofStore]) t.equal(await channel.connected(10_000), null);
+    const expected = ['{"kind":"user","name":"ada"}', '{"kind":"server","role":"store"}'];
+    const { getPeerCertificate } = TLSSocket.prototype as { getPeerCertificate: (this: TLSSocket) => unknown };
+    const conversions = t.capture(TLSSocket.prototype, 'getPeerCertificate', getPeerCertificate);
+    const third = open(ada);
+    t.equal(await third.connected(10_000), null);
+    t.equal(await identify(third), expected[0]);
+    t.ok(conversions().length > 0, 'the first call converts the certificate');
+    for (let call = 0; call < 3; call++) t.equal(await identify(third), expected[0]);
+    t.equal(conversions().length, 0, 'later calls do not');
+    t.strictSame([await identify(ofAda), await identify(ofStore)], expected, 'each connection has its own identity');
+    const expired = { ca, ...certificatePaths(old, 'user-ada') };
+    t.match(await callTo(address, expired), /CERT_HAS_EXPIRED/, 'the same key is checked again on a new connection');
 
-  await appendFile(revoked, await readFile(ada.cert));
-  while (!(await identify(ofAda)).includes('revoked')) await sleep(20);
-  t.equal(await identify(ofStore), expected[1], 'the reload leaves other connections open');
-});
+    await appendFile(revoked, await readFile(ada.cert));
+    while (!(await identify(ofAda)).includes('revoked')) await sleep(20);
+    t.equal(await identify(ofStore), expected[1], 'the reload leaves other connections open');
+  },
+);
 
 t.test('a closed connection has an empty certificate, because grpc-js cannot handle null', async (t) => {
   const acceptor = new TlsAcceptor(serverTls().accepting, runtime);

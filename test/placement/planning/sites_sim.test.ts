@@ -4,7 +4,7 @@ import { explainShard } from '../../../placement/planning/explain.js';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
-import { rounds } from '../../support/rounds.js';
+import { furtherTest, rounds } from '../../support/rounds.js';
 
 const shards = 24;
 const twoSites = 'leader: [{ zone: a }, { zone: b }], never_lead: { zone: tie }';
@@ -151,7 +151,7 @@ testBothWays('a new zone is used', 'eu/a eu/a us/b us/b', 'voters: 3, spread: { 
   t.strictSame(sites.layouts(), ['eu/a eu/c us/b']);
 });
 
-void t.test('random layouts and policies converge, with leaders on the best voter', (t) => {
+furtherTest(t, 'random layouts and policies converge, with leaders on the best voter', (t) => {
   const prng = new Prng(1);
   for (let round = 0; round < rounds(15); round++) {
     const places = Array.from({ length: prng.int(5, 9) }, () => `r${prng.int(1, 3)}/z${prng.int(1, 4)}`);

@@ -3,6 +3,7 @@ import { healthyAfterMs, relapseFactor } from '../../../placement/limits.js';
 import { SlowStores } from '../../../placement/view/slow_stores.js';
 import { StoreActivity } from '../../../src/net/gen/skerry/v1/activity.js';
 import { StoreLoad } from '../../../src/net/gen/skerry/v1/placement.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /** What a store measures in each second. `null` means that it has nothing to measure. */
 interface Condition {
@@ -143,7 +144,7 @@ t.test('a store just below the threshold keeps its mark', async (t) => {
   t.strictSame(cluster.run(600, { 1: { syncMs: 80 } }), ['1 disk']);
 });
 
-t.test('a store that is slow only while it leads is rarely given leaders', async (t) => {
+furtherTest(t, 'a store that is slow only while it leads is rarely given leaders', async (t) => {
   const cluster = new Cluster(3);
   let leadingSeconds = 0;
   for (let second = 0; second < 4 * 3_600; second++) {

@@ -14,6 +14,7 @@ import type { PlacementMachine } from '../../../src/testing/machines/placement_m
 import { checkCover } from '../../sim/shard_oracle.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { startWholeCluster, type WholeCluster } from '../support/whole_cluster.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /** The options of a recovery without a survivor. */
 function fromStores({ runtime, dial, store, member }: WholeCluster, seed = store(0).name) {
@@ -189,7 +190,7 @@ async function startOldMajority({ clock, runtime, dial, member }: WholeCluster):
 
 for (const isWriting of [true, false]) {
   const outcome = isWriting ? 'acknowledges no write' : 'stops without any request';
-  t.test(`an old majority that started without the stores ${outcome} once it can reach them`, async (t) => {
+  furtherTest(t, `an old majority that started without the stores ${outcome} once it can reach them`, async (t) => {
     const world = await startWholeCluster(t, { stores: 3, placements: 3 });
     const { cluster, clock, member } = world;
     await recover(world, member(2));
@@ -240,7 +241,7 @@ for (const isWriting of [true, false]) {
   });
 }
 
-t.test('old members that reach no store reject a client that knows of the recovery', async (t) => {
+furtherTest(t, 'old members that reach no store reject a client that knows of the recovery', async (t) => {
   const world = await startWholeCluster(t, { stores: 3, placements: 3 });
   const { cluster, clock, runtime, dial, member } = world;
   const leader = await recoverBehindPartition(world);
@@ -271,7 +272,7 @@ t.test('a restarted member serves without its stores, and stops asking once most
   await clock.until(() => !generationCheck.isInDoubt, 'two of three stores respond');
 });
 
-t.test('a store and a keyspace that only absent stores know of are not deleted', async (t) => {
+furtherTest(t, 'a store and a keyspace that only absent stores know of are not deleted', async (t) => {
   const world = await startWholeCluster(t, { stores: 4, placements: 1 });
   const { cluster, clock, member, store, admin } = world;
   await clock.advance(1_000);

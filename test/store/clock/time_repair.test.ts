@@ -77,15 +77,19 @@ async function verifyRepaired(t: Test, world: StoreWorld): Promise<void> {
   }
 }
 
-t.test('a time that cluster version 1 wrote is repaired, and no replica shows an expired entry again', async (t) => {
-  const world = await shardAhead(t);
-  world.placement.command(1, { $case: 'repairTime', value: { repairId: 7, acceptClock: false } });
-  await world.clock.until(() => world.store(1).store.timeRepair.report().repairId === 7, 'the repair is complete');
-  await verifyRepaired(t, world);
-  await world.clock.advance(10_000);
-  t.strictSame(await world.get(1, 'late'), { value: null });
-  await world.close();
-});
+furtherTest(
+  t,
+  'a time that cluster version 1 wrote is repaired, and no replica shows an expired entry again',
+  async (t) => {
+    const world = await shardAhead(t);
+    world.placement.command(1, { $case: 'repairTime', value: { repairId: 7, acceptClock: false } });
+    await world.clock.until(() => world.store(1).store.timeRepair.report().repairId === 7, 'the repair is complete');
+    await verifyRepaired(t, world);
+    await world.clock.advance(10_000);
+    t.strictSame(await world.get(1, 'late'), { value: null });
+    await world.close();
+  },
+);
 
 t.test(
   'a repair that shares its entry with writes, and a replica that crashes during it, produce the same state',

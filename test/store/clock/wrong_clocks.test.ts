@@ -1,4 +1,5 @@
 import t from 'tap';
+import { variants } from '../../support/rounds.js';
 import { must } from '../../../src/base/assert.js';
 import { connect, type Kv, SkerryClient, SkerryError } from '../../../src/client/index.js';
 import { RevisionBounds } from '../../../store/clock/revision_bounds.js';
@@ -71,7 +72,7 @@ for (const errorMs of [hourMs, -hourMs, 2 * yearMs]) {
   });
 }
 
-for (const withRestart of [false, true]) {
+for (const withRestart of variants([false, true])) {
   const world = await start();
   const title = `a lock has one holder after all clocks step back${withRestart ? ' and the stores restart' : ''}`;
   await world.test(t, title, async (t, kv) => {
