@@ -231,7 +231,8 @@ export const meteredWatchScansMax = 2;
 export const watchPageRows = 500;
 /**
  * A store that watches a range for a caller aims at pages of this many bytes. A page is copied several times
- * before the store can count it, and many watches may start at once. The first page shows the size of the rows.
+ * before the store can count it, and many watches may start at once. The first page is small, and
+ * shows the size of the rows.
  */
 export const meteredPage: { readonly firstRows: number; readonly bytes: number } = { firstRows: 8, bytes: 512 * 1024 };
 /** The parts of a watch that open in one turn of the event loop. All at once would stall it for seconds. */

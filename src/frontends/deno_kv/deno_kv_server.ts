@@ -171,8 +171,8 @@ export class DenoKvServer {
   }
 
   /**
-   * Runs a read or write and sends its response. The rows of ranges and a large response are in the account of
-   * streams until the client has read them.
+   * Runs a read or write and sends its response. The rows of ranges and a large response are in the account
+   * of streams until the client has read them.
    */
   async #reply(exchange: HttpExchange, run: (meter: BufferMeter) => Promise<Uint8Array>): Promise<void> {
     let paced: PacedBody | undefined;
