@@ -43,7 +43,7 @@ const workloads: Readonly<Record<string, string>> = {
   engine: 'the storage engine in isolation',
   bindings: 'a comparison of the two production RocksDB bindings',
   placement: 'placement decisions, without I/O',
-  placement_scale: 'placement decisions with 1,000 stores and 1,000,000 shards',
+  placement_scale: 'the stalls of placement with 500 modelled stores and 1,000,000 shards',
   scheduling: 'the data that the planner copies when stores and zones come and go, and how it spreads load',
   hot_range: 'the time until the load of one shard has spread over six stores',
   store_peers: 'the CPU time of a put on 12 stores, by the number of peers of a store',

@@ -1,77 +1,125 @@
-import { must } from '../src/base/assert.js';
-import { plural } from '../src/base/plural.js';
-import { settleTicks } from './support/placement_model/even_cluster.js';
-import { SimCluster } from './support/placement_model/sim_cluster.js';
-import { ownCpuMs } from './support/process_meters.js';
-import type { Figures } from './support/report.js';
-import { workload } from './support/workload.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { AdminService } from '../src/net/gen/skerry/v1/admin.js';
+import { DashboardService } from '../src/net/gen/skerry/v1/dashboard.js';
+import { DebugService } from '../src/net/gen/skerry/v1/debug.js';
+import { Partitioning } from '../src/net/gen/skerry/v1/meta.js';
+import type { TypedError } from '../src/model/wire_errors.js';
+import type { RpcMethod } from '../src/net/rpc/channel.js';
+import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
+import { LargeCluster } from './support/large_cluster/large_cluster.js';
+import { clusterId } from './support/large_cluster/layout.js';
+import { runtime } from './support/large_cluster/modelled_store.js';
+import { rssBytes } from './support/process_meters.js';
+import { computeSpread } from './support/report.js';
+import { UsageError, workload } from './support/workload.js';
 
 const specs = {
-  hosts: { kind: 'integer', about: 'machines in the cluster', default: 125, min: 4, max: 10_000 },
-  processes: { kind: 'integer', about: 'stores per machine', default: 8, min: 1, max: 128 },
-  shards: { kind: 'integer', about: 'shards in the cluster', default: 1_000_000, min: 1, max: 10_000_000 },
-  seconds: { kind: 'integer', about: 'simulated seconds per phase', default: 10, min: 1, max: 3_600 },
+  hosts: { kind: 'integer', about: 'machines in the cluster', default: 125, min: 5, max: 10_000 },
+  processes: { kind: 'integer', about: 'stores per machine', default: 4, min: 1, max: 128 },
+  shards: { kind: 'integer', about: 'shards in the cluster', default: 1_000_000, min: 1, max: 5_000_000 },
+  keyspaces: { kind: 'integer', about: 'keyspaces of equal size', default: 1, min: 1, max: 10_000 },
+  'rate-limit': { kind: 'integer', about: 'the limit of each keyspace, or 0', default: 0, min: 0, max: 1e9 },
+  members: { kind: 'integer', about: 'members; with several, the leader is killed', default: 1, min: 1, max: 5 },
+  seconds: { kind: 'integer', about: 'the duration of the idle phase', default: 10, min: 1, max: 3_600 },
 } as const;
 
-const shardsPerKeyspace = 16_384;
-const newKeyspaceShards = 16;
-const ticksPerSecond = 4;
+const callTimeoutMs = 300_000;
+const repetitions = 5;
 
 /**
- * `npm run bench -- placement_scale` runs the planner on a large simulated cluster, on virtual time and
- * without I/O. It reports the CPU time that the leader's decisions take per simulated second, and their
- * longest pause, in a balanced cluster, after a machine is added, and after a machine is lost.
+ * `npm run bench -- placement_scale` runs real placement members with a large prepared state, and modelled
+ * stores that report over gRPC. For each phase, it reports the longest time for which a member's event loop
+ * used the CPU without running a timer. It needs Linux.
  */
-export const run = workload('placement_scale', specs, ({ hosts, processes, shards, seconds }, report) => {
-  const costsMs: number[] = [];
-  const cluster = new SimCluster({ storeDownMs: 4_000, timed: (_what, decide) => costsMs.push(cpuMs(decide)) });
-  const addHost = (host: number): number[] =>
-    Array.from({ length: processes }, () => cluster.addStore({ host: `h${host}` }));
-  const storeIds = Array.from({ length: hosts }, (_, host) => addHost(host));
-  const loadMs = cpuMs(() => addShards(cluster, storeIds, shards));
-  cluster.run(settleTicks);
-  report.add(`${plural(shards, 'shard')} on ${plural(hosts * processes, 'store')}`, {
-    'CPU s to load all descriptors and reports': loadMs / 1_000,
-    'heap MiB, the model included': process.memoryUsage().heapUsed / 2 ** 20,
-  });
-  const measure = (): Figures => {
-    costsMs.length = 0;
-    const finished = cluster.finished.length;
-    cluster.run(seconds * ticksPerSecond);
-    return {
-      'CPU ms per second': costsMs.reduce((sum, ms) => sum + ms, 0) / seconds,
-      'longest pause, CPU ms': Math.max(...costsMs),
-      'operators finished per second': (cluster.finished.length - finished) / seconds,
-    };
-  };
-  report.add('balanced', measure());
-  addHost(hosts);
-  report.add('a machine was added', measure());
-  for (const storeId of must(storeIds[0], 'a machine')) cluster.kill(storeId);
-  report.add('a machine was lost', measure());
-  const createMs = cpuMs(() => cluster.createKeyspace(newKeyspaceShards));
-  report.add(`a keyspace of ${newKeyspaceShards} shards is created`, { 'longest pause, CPU ms': createMs });
-});
-
-function cpuMs(work: () => void): number {
-  const startMs = ownCpuMs();
-  work();
-  return ownCpuMs() - startMs;
-}
-
-/** Deals the shards out to the stores in turn, with followers on two other machines that vary by round. */
-function addShards(cluster: SimCluster, storeIds: readonly (readonly number[])[], shards: number): void {
-  const hosts = storeIds.length;
-  const place = (at: number): number[] => {
-    const round = Math.floor(at / hosts);
-    const step = 1 + (round % Math.floor((hosts - 1) / 2));
-    return [0, step, 2 * step].map((offset) => {
-      const stores = must(storeIds[(at + offset) % hosts], 'a machine');
-      return must(stores[round % stores.length], 'a store');
+export const run = workload('placement_scale', specs, async (options, report) => {
+  const { hosts, processes, shards, keyspaces, members, seconds } = options;
+  const stores = hosts * processes;
+  if (stores % 5 !== 0)
+    throw new UsageError('the stores are in five zones: --hosts times --processes must be a multiple of 5');
+  using cluster = new LargeCluster();
+  const sum = (field: 'sessions' | 'receivedBytes'): number => cluster.stores.reduce((all, one) => all + one[field], 0);
+  const phase = async (name: string, act: () => Promise<unknown>): Promise<void> => {
+    const [startMs, elections, sessions, bytes] = [
+      performance.now(),
+      cluster.elected.length,
+      sum('sessions'),
+      sum('receivedBytes'),
+    ];
+    await act();
+    const { cpuMs, stallMs } = await cluster.takeUse();
+    report.add(name, {
+      'longest stall, CPU ms': stallMs,
+      'CPU s': cpuMs / 1_000,
+      'duration s': (performance.now() - startMs) / 1_000,
+      elections: cluster.elected.length - elections,
+      'new store sessions': sum('sessions') - sessions,
+      'sent to stores, KiB': (sum('receivedBytes') - bytes) / 1_024,
     });
   };
-  for (let first = 0; first < shards; first += shardsPerKeyspace) {
-    const length = Math.min(shardsPerKeyspace, shards - first);
-    cluster.createPlacedKeyspace(Array.from({ length }, (_, at) => place(first + at)));
+  /** The CPU time includes whatever else the members did during the request. */
+  const request = async (name: string, act: () => Promise<unknown>): Promise<void> => {
+    const uses = [];
+    for (let at = 0; at < repetitions; at++) {
+      await act();
+      uses.push(await cluster.takeUse());
+    }
+    const stallMs = Math.max(...uses.map((use) => use.stallMs));
+    report.add(name, {
+      'median CPU ms': computeSpread(uses.map((use) => use.cpuMs)).median,
+      'longest stall, CPU ms': stallMs,
+    });
+  };
+  const scrape = async (): Promise<string> => (await fetch(`http://${cluster.leader.metrics}/metrics`)).text();
+  const untilHealthy = async (elections: number): Promise<void> => {
+    const endMs = performance.now() + callTimeoutMs;
+    for (; performance.now() < endMs; await sleep(500)) {
+      if (cluster.elected.length < elections) continue;
+      const text = await scrape();
+      if (/_health_known 1$/m.test(text) && /_shards_under_replicated 0$/m.test(text)) return;
+    }
+    throw new Error('the cluster did not become healthy');
+  };
+  const look = (page: string) => () =>
+    call(cluster, DashboardService.look, { page, about: { store: '1', at: `${Math.random()}` } });
+
+  await phase('start', () => cluster.start({ stores, shards, keyspaces, rateLimit: options['rate-limit'] }, members));
+  for (const store of cluster.stores) store.start();
+  await phase('first reports', () => untilHealthy(1));
+  await phase('timers', () => sleep(1_000 * seconds));
+  await request('/metrics', scrape);
+  await request('health', () => call(cluster, AdminService.getClusterStatus, {}));
+  await request('a page of shard list', () => call(cluster, AdminService.listShards, { afterShardId: 2 * shards }));
+  await request('the metrics of a debug bundle', () => call(cluster, DebugService.inspect, {}));
+  for (const page of ['overview', 'store', 'keyspaces']) await request(`dashboard: ${page}`, look(page));
+  await phase('dashboard: keys', look('keys'));
+  report.add('leader', { 'resident MiB': rssBytes(cluster.leader.child.pid ?? 0) / 2 ** 20 });
+  if (members > 1) {
+    await phase('a scrape and a leader kill', async () => {
+      await scrape();
+      const elections = cluster.elected.length;
+      cluster.killLeader();
+      await untilHealthy(elections + 1);
+      await sleep(1_000 * seconds);
+    });
+  }
+  await phase('a keyspace is dropped', () => call(cluster, AdminService.dropKeyspace, { name: 'tenant-1' }));
+  const created = { name: 'new', partitioning: Partitioning.HASH, shards: 1_024 };
+  await phase('a keyspace of 1,024 shards is created', () => call(cluster, AdminService.createKeyspace, created));
+});
+
+async function call<Request extends object, Reply extends { error: TypedError | undefined }>(
+  cluster: LargeCluster,
+  method: RpcMethod<Request, Reply> & { readonly requestDeserialize: (bytes: Buffer) => Request },
+  part: Partial<Request>,
+): Promise<void> {
+  const channel = dialGrpc(runtime)(cluster.leader.address);
+  try {
+    // On a busy machine, a new connection can outlast one attempt.
+    for (let left = 30; left > 0 && (await channel.connected(callTimeoutMs)) !== null; left--) await sleep(100);
+    const request = { ...method.requestDeserialize(Buffer.alloc(0)), clusterId, ...part };
+    const { error } = await channel.unary(method, request, { timeoutMs: callTimeoutMs });
+    if (error !== undefined) throw new Error(`${method.path}: ${error.message}`);
+  } finally {
+    channel.close();
   }
 }

@@ -55,6 +55,8 @@ export const firstReportsPauseMs = 1_000;
 export const firstReportsWaitMs = 120_000;
 /** Maximum frames of one store that wait for the leader. Above this limit, it stops reading the stream. */
 export const waitingFramesMax = 32;
+/** The iterations of the event loop between two slices of store frames. Each can accept one connection. */
+export const turnsBetweenFrames = 32;
 /** Above this many changed allowances, a store is sent all of them. */
 export const changedAllowancesMax = 1_024;
 /** A scrape returns to the event loop after each such number of characters. */

@@ -22,7 +22,6 @@ import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
 import type { WatchSink } from '../leader/route_feed.js';
-import { PacedWork } from '../paced_work.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
@@ -38,7 +37,7 @@ import {
   storeVersions,
 } from './store_checks.js';
 import { listRoutes, listStores } from './route_pages.js';
-import { StoreSessionCall } from './store_session.js';
+import { paceStoreFrames, StoreSessionCall } from './store_session.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
 function keyspaceRestoring(name: string): TypedError {
@@ -52,7 +51,7 @@ function keyspaceRestoring(name: string): TypedError {
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
-  const storeFrames = new PacedWork(member.options.runtime);
+  const storeFrames = paceStoreFrames(member.options.runtime);
   return {
     getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
       clusterId: reportedClusterId(ctx),

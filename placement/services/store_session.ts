@@ -1,4 +1,5 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
+import type { Runtime } from '../../src/base/runtime.js';
 import { currentRunId } from '../../src/model/lineage.js';
 import {
   PlacementService,
@@ -9,8 +10,8 @@ import { DeferredRequest } from '../../src/net/transport/port/request_bounds.js'
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { closingFrame, redirect, type StoreSession } from '../leader/store_sessions.js';
-import { waitingFramesMax } from '../limits.js';
-import type { PacedWork, Steps } from '../paced_work.js';
+import { turnsBetweenFrames, waitingFramesMax } from '../limits.js';
+import { PacedWork, type Steps } from '../paced_work.js';
 import { authorizeRequest, findGenerationError, identifyCaller } from './call_guard.js';
 import {
   findForeignStoreError,
@@ -26,6 +27,17 @@ type WaitingFrame = StoreSessionRequest | DeferredRequest<StoreSessionRequest>;
 /** The cost of decoding and handling a frame and each of its shard reports, in visits to a shard. */
 const workPerFrame = 32;
 const workPerReport = 8;
+
+/**
+ * Returns the queue that the frames of all stores share. Node.js accepts one connection per iteration of the
+ * event loop. With a slice in every iteration, the stores that are still connecting would time out, and their
+ * retries would fill the listen queue.
+ */
+export function paceStoreFrames(runtime: Pick<Runtime, 'nextTurn'>): PacedWork {
+  const afterTurns = (turns: number, fn: () => void): void =>
+    runtime.nextTurn(turns === 1 ? fn : () => afterTurns(turns - 1, fn));
+  return new PacedWork({ nextTurn: (fn) => afterTurns(turnsBetweenFrames, fn) });
+}
 
 /**
  * Serves the stream of one store. The first frame identifies the store, and the session lasts until either

@@ -1,7 +1,9 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import type { Allowances, CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
+import { type Allowances, type CatalogUpdate, PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { streamedNumbersMax } from '../../src/net/transport/limits.js';
+import { deferDecoding, DeferredRequest, limitRequests } from '../../src/net/transport/port/request_bounds.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { allowanceIntervalMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
@@ -125,4 +127,18 @@ t.test('a new leader finishes a drop', async (t) => {
   await group.untilLed();
   await cluster.until('the keyspace is gone', () => group.memberOf(machine).state.wasDropped(keyspaceId));
   t.equal(group.memberOf(machine).state.shards.size, 0);
+});
+
+t.test('a frame that is decoded later still has a bound on its elements', async (t) => {
+  const { session } = limitRequests({ session: deferDecoding(PlacementService.storeSession) });
+  const errors: string[] = [];
+  const decode = (bytes: Buffer): unknown => {
+    const frame: unknown = must(session, 'the method').requestDeserialize(bytes);
+    if (!(frame instanceof DeferredRequest)) throw new Error('the frame was decoded at once');
+    return frame.decode({ emit: (_event, { details }) => errors.push(details) });
+  };
+  const noLongerLed = Buffer.from([5 << 3, 1]);
+  t.has(decode(noLongerLed), { noLongerLed: [1] });
+  t.equal(decode(Buffer.alloc(2 * streamedNumbersMax, noLongerLed)), null);
+  t.match(errors, [/the allowed number of elements/]);
 });
