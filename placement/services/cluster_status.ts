@@ -34,7 +34,7 @@ interface ShardCounts {
 }
 
 /** The health of the cluster. `isKnown` is false while the leader lacks reports, or is still counting. */
-export interface Health extends UnhealthyShards {
+export interface HealthSummary extends UnhealthyShards {
   readonly isKnown: boolean;
   readonly issues: readonly HealthIssue[];
   /** The risks that do not make the cluster unhealthy. */
@@ -46,7 +46,7 @@ export interface Health extends UnhealthyShards {
 export function clusterStatus(
   member: PlacementMember,
   work: LeaderWork | null,
-  { issues, warnings, mirrors, isKnown, withoutLeader, underReplicated }: Health,
+  { issues, warnings, mirrors, isKnown, withoutLeader, underReplicated }: HealthSummary,
 ): Omit<GetClusterStatusResponse, 'error'> {
   const { state } = member;
   const view = work?.view ?? null;
@@ -73,13 +73,13 @@ export function clusterStatus(
 }
 
 /** Examines the cluster with the leader's running totals. */
-export function examineCluster(member: PlacementMember, work: LeaderWork): Health {
+export function examineCluster(member: PlacementMember, work: LeaderWork): HealthSummary {
   work.monitor.refresh();
   return judgeHealth(member, work, work.view.census);
 }
 
 /** A member that does not lead has no totals. It can only count the shards for which it knows no leader. */
-export function* examineWithoutLeader(member: PlacementMember): Steps<Health> {
+export function* examineWithoutLeader(member: PlacementMember): Steps<HealthSummary> {
   const { state, leaders } = member;
   const machines = new Map([...state.stores.all()].map((store) => [store.storeId, findSharedMachine(store)]));
   const unhealthy = { withoutLeader: 0, underReplicated: 0 };
@@ -93,7 +93,11 @@ export function* examineWithoutLeader(member: PlacementMember): Steps<Health> {
   return judgeHealth(member, null, { unhealthy, dependents });
 }
 
-function judgeHealth(member: PlacementMember, work: LeaderWork | null, { unhealthy, dependents }: ShardCounts): Health {
+function judgeHealth(
+  member: PlacementMember,
+  work: LeaderWork | null,
+  { unhealthy, dependents }: ShardCounts,
+): HealthSummary {
   const { state, options } = member;
   const mirrors = listMirrors(state, work?.view ?? null, options.runtime.wallMs());
   const warnings = [

@@ -21,7 +21,7 @@ export function dependsOnOneZone(voters: readonly StoreRecord[], label: string):
   return voters.length >= zonesMin && 2 * largestShare(voters, label) >= voters.length;
 }
 
-/** Returns the machine of a store that may share it with other replicas, or null. A `host` is never shared. */
+/** Returns the store's machine if replicas may share it, or null. A `host` is never shared. */
 export function findSharedMachine(store: StoreRecord): string | null {
   const name = machineName(store);
   return store.state === 'tombstone' || name === hostLabel(store) ? null : name;

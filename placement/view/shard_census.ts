@@ -1,12 +1,29 @@
 import { must } from '../../src/base/assert.js';
 import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
 import type { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
+import type { ReplicaProgress, ShardReport } from '../../src/net/gen/skerry/v1/placement.js';
 import { workPerTurnMax } from '../limits.js';
 import { advance, type Steps } from '../paced_work.js';
-import { labelsText } from '../planning/rules/placement_rules.js';
+import { labelsText, type PlacementRules } from '../planning/rules/placement_rules.js';
+import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
-import type { ClusterView, ShardStatus } from './cluster_view.js';
+import type { LeaderTable, ShardLeader } from './leader_table.js';
 import { dependsOnOneZone, findDependentMachines, findSharedMachine, findSpreadLabel } from './failure_domains.js';
+
+interface CountedStatus extends Pick<ShardReport, 'approximateBytes' | 'approximateKeys' | 'sizeKnown' | 'mirror'> {
+  readonly progress: readonly ReplicaProgress[];
+}
+
+/** The parts of the leader's view that are counted. */
+interface CountedView {
+  readonly state: ClusterState;
+  readonly leaders: LeaderTable;
+  status(shardId: number): CountedStatus | undefined;
+  findLeader(shardId: number): ShardLeader | undefined;
+  isConnected(storeId: number): boolean;
+  isQuarantined(replicaId: number): boolean;
+  keyspaceRules(keyspace: KeyspaceRecord): PlacementRules;
+}
 
 export interface UnhealthyShards {
   withoutLeader: number;
@@ -36,7 +53,7 @@ export class KeyspaceTotals {
 /** What one shard has added to the totals. */
 interface Entry {
   readonly totals: KeyspaceTotals;
-  readonly status: ShardStatus | undefined;
+  readonly status: CountedStatus | undefined;
   readonly leaderStoreId: number;
   readonly isWithoutLeader: boolean;
   readonly isUnderReplicated: boolean;
@@ -58,7 +75,7 @@ interface StoreFacts {
  * refresh() and recount() count again in slices. Until then the totals lag, and `isComplete` is false.
  */
 export class ShardCensus {
-  readonly #view: ClusterView;
+  readonly #view: CountedView;
   readonly #entries = new Map<number, Entry>();
   readonly #unhealthy: UnhealthyShards = { withoutLeader: 0, underReplicated: 0 };
   readonly #machines = new Map<string, number>();
@@ -72,7 +89,7 @@ export class ShardCensus {
   readonly #recounts = new Map<string, Steps>();
   #reported = 0;
 
-  constructor(view: ClusterView) {
+  constructor(view: CountedView) {
     this.#view = view;
     this.#recounts.set('all', this.#countAll());
   }

@@ -10,7 +10,7 @@ import { checksPerTickMax, loadSampleMs, workPerTurnMax } from '../../placement/
 import { placementRegistry } from '../../placement/placement_metrics.js';
 import { examineWithoutLeader } from '../../placement/services/cluster_status.js';
 import { furtherTest } from '../support/rounds.js';
-import { LargeCluster, reportFrames } from './support/large_cluster.js';
+import { SeededCluster, reportFrames } from './support/seeded_cluster.js';
 
 /*
  * Every record of a shard is behind a Map or a Set, so the lookups and iteration steps of all collections
@@ -70,7 +70,7 @@ const shardsPerFiveStores = 3 * Math.max(checksPerTickMax, workPerTurnMax) + 12;
 
 /** Runs the handlers of a cluster whose stores have the same number of replicas at every scale. */
 async function measureHandlers(scale: number): Promise<Map<string, number>> {
-  const cluster = await LargeCluster.start(5 * scale);
+  const cluster = await SeededCluster.start(5 * scale);
   const { scripted, member, storeIds } = cluster;
   const { clock } = scripted.group;
   const shards = cluster.addKeyspace('large', scale * shardsPerFiveStores, 1_000);

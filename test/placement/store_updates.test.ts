@@ -8,7 +8,7 @@ import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { allowanceIntervalMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
 import { KeyspaceLimiters } from '../../store/quotas/keyspace_limiter.js';
-import { type DirectSession, LargeCluster, reportFrames } from './support/large_cluster.js';
+import { type DirectSession, SeededCluster, reportFrames } from './support/seeded_cluster.js';
 import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
 
 const takeAllowances = ({ responses }: DirectSession): Allowances[] =>
@@ -17,7 +17,7 @@ const namesIn = (updates: readonly Allowances[]): string[][] =>
   updates.map(({ keyspaces }) => keyspaces.map(({ name }) => name));
 
 t.test('a store is sent only its changed allowances, and a store of release 0.3.0 all of them', async (t) => {
-  const cluster = await LargeCluster.start(3);
+  const cluster = await SeededCluster.start(3);
   const { clock } = cluster.scripted.group;
   const keyspaceId = must(cluster.addKeyspace('busy', 1, 100)[0], 'a shard').keyspaceId;
   cluster.addKeyspace('idle', 1, 100);
@@ -52,7 +52,7 @@ t.test('a store is sent only its changed allowances, and a store of release 0.3.
 });
 
 t.test('a store that reconnects gets the catalog again only if it has changed', async (t) => {
-  const cluster = await LargeCluster.start(3);
+  const cluster = await SeededCluster.start(3);
   const { scripted } = cluster;
   const catalog = new StoredCatalog(new MemoryEngine());
   const reconnect = async (): Promise<CatalogUpdate> => {
@@ -78,7 +78,7 @@ t.test('a store that reconnects gets the catalog again only if it has changed', 
 });
 
 t.test('the frames of a store wait for their turn, and a long wait does not disconnect it', async (t) => {
-  const cluster = await LargeCluster.start(3);
+  const cluster = await SeededCluster.start(3);
   const { clock } = cluster.scripted.group;
   const [frame = {}] = reportFrames(cluster.addKeyspace('one', 1), 1);
   const session = cluster.connect(1);
@@ -96,7 +96,7 @@ t.test('the frames of a store wait for their turn, and a long wait does not disc
 });
 
 t.test('a large keyspace is dropped in steps, and each store is sent only its own shards', async (t) => {
-  const cluster = await LargeCluster.start(5);
+  const cluster = await SeededCluster.start(5);
   const { scripted, member } = cluster;
   const shards = cluster.addKeyspace('large', shardsPerDropMax + 5);
   const { keyspaceId } = must(shards[0], 'a shard');

@@ -64,7 +64,7 @@ export class LargeCluster implements Disposable {
     );
   }
 
-  /** Returns what the members have used since the last call: the sum of their CPU time, and the longest stall. */
+  /** Returns the CPU time of all members and their longest stall since the last call. */
   async takeUse(): Promise<LoopUse> {
     const uses = await Promise.all(
       this.members.map(async ({ child }) => {

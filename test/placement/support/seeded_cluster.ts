@@ -58,7 +58,7 @@ export class DirectSession extends EventEmitter {
 }
 
 /** A real placement member on a virtual clock, whose stores and shards are put into its memory directly. */
-export class LargeCluster {
+export class SeededCluster {
   readonly scripted: ScriptedCluster;
   readonly storeIds: readonly number[];
   readonly #service: PlacementServer;
@@ -76,10 +76,10 @@ export class LargeCluster {
     state.restoreMeta({ ...state.metaRecord, nextStoreId: stores + 1 });
   }
 
-  static async start(stores: number): Promise<LargeCluster> {
+  static async start(stores: number): Promise<SeededCluster> {
     const times = { storeDisconnectMs: 10_000, storeDownMs: 3_600_000 };
     const settings = { times, patrolIntervalMs: 250, scheduleIntervalMs: 500 };
-    return new LargeCluster(await ScriptedCluster.start(0, settings), stores);
+    return new SeededCluster(await ScriptedCluster.start(0, settings), stores);
   }
 
   get member(): PlacementMember {
