@@ -72,7 +72,8 @@ export const run = workload('placement_scale', specs, async (options, report) =>
   const scrape = async (): Promise<string> => (await fetch(`http://${cluster.leader.metrics}/metrics`)).text();
   const untilHealthy = async (elections: number): Promise<void> => {
     const endMs = performance.now() + callTimeoutMs;
-    for (; performance.now() < endMs; await sleep(500)) {
+    while (performance.now() < endMs) {
+      await sleep(500);
       if (cluster.elected.length < elections) continue;
       const text = await scrape();
       if (/_health_known 1$/m.test(text) && /_shards_under_replicated 0$/m.test(text)) return;

@@ -37,7 +37,7 @@ const allowedImports = {
   'store/store_server.ts': [...server, 'store', ...frontends, 'src/frontends/shared'],
   placement: server,
   'placement/state': [...placementCore, 'placement/planning/rules/placement_rules.js', 'placement/scrub/verdict.js'],
-  'placement/planning': [...placementCore, 'placement/view', 'placement/operators'],
+  'placement/planning': [...placementCore, 'placement/view', 'placement/operators', 'placement/paced_work.js'],
   'src/client': network,
   'src/client/index.ts': [...network, 'src/client', 'src/compat/deprecated_types.js'],
   'src/client/adapters': ['src/model/text_form', 'src/client'],

@@ -8,6 +8,7 @@ import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { allowanceIntervalMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
 import { KeyspaceLimiters } from '../../store/quotas/keyspace_limiter.js';
+import { assertMatch } from '../support/assertions.js';
 import { type DirectSession, SeededCluster, reportFrames } from './support/seeded_cluster.js';
 import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
 
@@ -138,7 +139,7 @@ t.test('a frame that is decoded later still has a bound on its elements', async 
     return frame.decode({ emit: (_event, { details }) => errors.push(details) });
   };
   const noLongerLed = Buffer.from([5 << 3, 1]);
-  t.has(decode(noLongerLed), { noLongerLed: [1] });
+  assertMatch(t, decode(noLongerLed), { noLongerLed: [1] });
   t.equal(decode(Buffer.alloc(2 * streamedNumbersMax, noLongerLed)), null);
-  t.match(errors, [/the allowed number of elements/]);
+  t.match(errors.join(), /the allowed number of elements/);
 });
