@@ -217,11 +217,11 @@ t.test('a retried write takes effect once, also across a split and a change of l
 });
 
 /** Splits shard 1 into itself and shard 2. */
-async function split(world: StoreWorld, key: string): Promise<number> {
+async function split(world: StoreWorld, key: string, byLoad = false): Promise<number> {
   const leader = await world.leaderOf(1);
   const epoch = world.store(leader).store.replicas.machine(1)?.shard.epoch;
   const into = { shardId: 2, replicaIds: [21, 22, 23] };
-  const value = { shardId: 1, epoch, splitKey: Buffer.from(key), into };
+  const value = { shardId: 1, epoch, splitKey: Buffer.from(key), into, byLoad };
   const commandId = world.placement.command(leader, { $case: 'splitShard', value });
   await world.clock.advance(1_000);
   return commandId;
@@ -258,6 +258,19 @@ t.test('a split without a key chooses the median, and one with a stale epoch is 
   const commandId = world.placement.command(1, { $case: 'splitShard', value: stale });
   await world.clock.advance(200);
   t.equal(world.placement.failures.get(commandId), 'epochNotMatch');
+  await world.close();
+});
+
+t.test('a split for load divides the requests, and is refused for one hot key', async (t) => {
+  const world = await StoreWorld.withShard();
+  const read = (keyAt: (at: number) => string): Promise<unknown> =>
+    Promise.all(Array.from({ length: 64 }, (_, at) => world.get(1, keyAt(at))));
+  await read(() => 'hot');
+  t.equal(world.placement.failures.get(await split(world, '', true)), 'failedPrecondition');
+  await world.clock.advance(4_000);
+  await read((at) => `k${at % 4}`);
+  await split(world, '', true);
+  t.equal(Buffer.from(world.store(1).store.replicas.machine(2)?.shard.startKey ?? []).toString(), 'k2');
   await world.close();
 });
 
