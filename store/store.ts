@@ -141,12 +141,8 @@ export class Store {
     const locks = { lockConflict: lockResolver.conflict.bind(lockResolver), lockSweeper: this.lockSweeper };
     const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
     const audit = new AuditRecords({ runtime, logger, access, recorded: () => this.session.auditRecorded() });
-    this.activity = new ActivityReports({
-      ...parts,
-      meter,
-      roundTrips,
-      changeLogs: () => this.logRetention.listLogs(),
-    });
+    const changeLogs = (): ReturnType<LogRetention['listLogs']> => this.logRetention.listLogs();
+    this.activity = new ActivityReports({ ...parts, meter, roundTrips, changeLogs });
     this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, ...locks, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
