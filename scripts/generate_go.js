@@ -10,7 +10,11 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const output = resolve(process.argv[2] ?? join(root, 'clients/go/internal/pb'));
 
 const placementCalls = ['GetClusterInfo', 'GetKeyspace', 'AllocateIds', 'ListRoutes', 'WatchRoutes'];
-const gatewayCalls = ['Range', 'Write', 'Watch', 'Changes', 'Lock'];
+const gatewayCalls = [
+  ...['Range', 'Write', 'Watch', 'Changes', 'Lock', 'GetMany', 'Count', 'DeleteRange', 'Transaction'],
+  ...['ResolveTransaction', 'Enqueue', 'Consume', 'CountMessages', 'RenewLease', 'ReleaseLease', 'GetLock'],
+  'WatchLock',
+];
 const messagesOf = (call) => [`${call}Request`, `${call}Response`];
 const types = [
   ...[...placementCalls, 'Batch'].flatMap(messagesOf).map((name) => `v1.${name}`),

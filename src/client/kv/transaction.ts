@@ -158,9 +158,7 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
    */
   holding(held: Held): this {
     const { key, revision } = toLockCheck(held);
-    const details = { reason: 'LOCK_NOT_HELD', name: held.name };
-    const message = 'the transaction was not committed, because its lock is no longer held: acquire the lock again';
-    this.state.raw.require(key, revision, () => new SkerryError('FAILED_PRECONDITION', message, { details }));
+    this.state.raw.require(key, revision, () => lockNotHeldError(held.name));
     return this;
   }
 
@@ -178,6 +176,11 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
     for (const [lease, keys] of leased) for (const key of keys) state.leased.set(key.toString('latin1'), lease);
     return this;
   }
+}
+
+export function lockNotHeldError(name: Key): SkerryError {
+  const message = 'the transaction was not committed, because its lock is no longer held: acquire the lock again';
+  return new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LOCK_NOT_HELD', name } });
 }
 
 /** Runs a transaction, and keeps the client's leases in step with what it has written. */

@@ -39,14 +39,17 @@ const requestFields: ReadonlyMap<string, string> = new Map([
   ['maxStaleness', 'max_staleness_ms'],
   ['sinceRevision', 'since_revision'],
   ['fullScan', 'full_scan'],
+  ['delay', 'delay_ms'],
+  ['backoff', 'backoff_ms'],
+  ['visibilityTimeout', 'visibility_timeout_ms'],
+  ['maxAttempts', 'max_attempts'],
+  ['deadLetter', 'dead_letter_queue'],
 ]);
-const optionNames = /\b(?:expireInMs|ttl|maxStaleness|sinceRevision|fullScan)\b(?: \(--full-scan\))?/g;
+const optionNames = new RegExp(`\\b(?:${[...requestFields.keys()].join('|')})\\b(?: \\(--full-scan\\))?`, 'g');
 
 /** Converts an error to a status with google.rpc.ErrorInfo and, if a delay is known, google.rpc.RetryInfo. */
 export function toCallStatus(error: SkerryError, isWrite: boolean): StatusObject {
-  const isUnknown =
-    error.code === 'UNDETERMINED' || error.code === 'INTERNAL' || error.details['maybeApplied'] === true;
-  const mayBeApplied = isWrite && isUnknown;
+  const mayBeApplied = isWrite && isOutcomeUnknown(error);
   const reason = mayBeApplied ? 'UNDETERMINED' : error.code;
   const code = statusCodes[reason];
   const inRequestTerms = (text: string): string => (reason === 'INVALID_ARGUMENT' ? renameOptions(text) : text);
@@ -61,6 +64,11 @@ export function toCallStatus(error: SkerryError, isWrite: boolean): StatusObject
   const { retryAfterMs } = error.details;
   const delayMs = typeof retryAfterMs === 'number' && !mayBeApplied ? retryAfterMs : undefined;
   return toErrorStatus(code, message, { reason, metadata }, delayMs);
+}
+
+/** Whether a write that failed with this error may have been applied. */
+export function isOutcomeUnknown({ code, details }: SkerryError): boolean {
+  return code === 'UNDETERMINED' || code === 'INTERNAL' || details['maybeApplied'] === true;
 }
 
 function renameOptions(text: string): string {

@@ -25,7 +25,7 @@ export async function* watch(
   if (keys.length > 0 === (request.range !== undefined)) {
     throw invalidArgument('keys', 'CONTRADICTORY', 'a watch needs either keys or a range; an empty range has all keys');
   }
-  const selection = keys.length > 0 ? null : selectRange(call, client.isOrdered, request);
+  const selection = keys.length > 0 ? null : selectRange((need) => call.require(need), client.isOrdered, request);
   call.require({ of: 'keys', grant: 'read', keys });
   await stream.waitForMemory();
   const subject = selection?.range ?? (keys.length === 1 ? keys[0] : undefined) ?? keys;
@@ -46,7 +46,7 @@ export async function* changes(
   stream.startHeartbeats(request.heartbeatMs, ChangesResponse.create({ heartbeat: true }));
   const { client } = await call.open(request.keyspace, streamOpenMs);
   const { history, isOrdered } = client;
-  const { range, needsFilter } = selectRange(call, isOrdered, request);
+  const { range, needsFilter } = selectRange((need) => call.require(need), isOrdered, request);
   const bounds = parseBounds(range);
   const feed = history.openFeed({
     selection: { ...history.spanFor({ ...bounds, fullScan: true }), prefix: bounds.prefix },

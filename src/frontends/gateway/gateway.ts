@@ -8,14 +8,20 @@ import { type GatewayServer, GatewayService } from '../../net/gen/skerry/gateway
 import { gatewayRequestBounds } from '../../net/transport/limits.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';
+import { consume } from './consumer_stream.js';
 import { changes, watch } from './feeds.js';
 import { GatewayCall, type GatewayOptions, type GrpcCall } from './gateway_call.js';
+import { resolveTransaction } from './idempotency.js';
 import { KeyspacePool } from './keyspace_pool.js';
+import { releaseLease, renewLease } from './leases.js';
 import { closeGraceMs, openStreamsMax } from './limits.js';
+import { getLock, watchLock } from './lock_holders.js';
 import { holdLock } from './lock_stream.js';
-import { get, range } from './reads.js';
+import { countMessages, enqueue } from './queues.js';
+import { count, get, getMany, range } from './reads.js';
 import { ResponseStream } from './response_stream.js';
-import { deleteKey, increment, put, write } from './writes.js';
+import { runTransaction } from './transaction_stream.js';
+import { deleteKey, deleteRange, increment, put, write } from './writes.js';
 
 type ServedCall = GrpcCall & EventEmitter & { sendMetadata(headers: Metadata): void };
 
@@ -48,9 +54,21 @@ export class Gateway {
       delete: this.#unary('write', deleteKey),
       increment: this.#unary('write', increment),
       write: this.#unary('write', write),
-      watch: (grpc) => this.#stream(grpc, (call, stream) => watch(call, stream, grpc.request)),
-      changes: (grpc) => this.#stream(grpc, (call, stream) => changes(call, stream, grpc.request)),
-      lock: (grpc) => this.#stream(grpc, (call, stream) => holdLock(call, stream, grpc)),
+      getMany: this.#unary('read', getMany),
+      count: this.#unary('read', count),
+      deleteRange: this.#unary('write', deleteRange),
+      resolveTransaction: this.#unary('write', resolveTransaction),
+      enqueue: this.#unary('write', enqueue),
+      countMessages: this.#unary('read', countMessages),
+      renewLease: this.#unary('write', renewLease),
+      releaseLease: this.#unary('write', releaseLease),
+      getLock: this.#unary('read', getLock),
+      watch: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(watch(call, stream, grpc.request))),
+      changes: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(changes(call, stream, grpc.request))),
+      watchLock: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(watchLock(call, stream, grpc.request))),
+      lock: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(holdLock(call, stream, grpc))),
+      transaction: (grpc) => this.#stream(grpc, (call, stream) => runTransaction(call, stream, grpc)),
+      consume: (grpc) => this.#stream(grpc, (call, stream) => consume(call, stream, grpc)),
     };
     this.service = { definition: GatewayService, implementation, bounds: gatewayRequestBounds };
   }
@@ -79,13 +97,11 @@ export class Gateway {
       );
   }
 
-  #stream(
-    grpc: ServedCall & Writable,
-    produce: (call: GatewayCall, stream: ResponseStream) => AsyncIterable<object>,
-  ): void {
+  #stream(grpc: ServedCall & Writable, respond: (call: GatewayCall, stream: ResponseStream) => Promise<void>): void {
+    let mayHaveWritten = false;
     const serve = async (call: GatewayCall): Promise<void> => {
       if (this.#streams.size >= this.#streamsMax) {
-        const message = `this store has ${this.#streams.size} open watches, feeds and locks: retry at another store`;
+        const message = `this store has ${this.#streams.size} open streams: retry at another store`;
         throw new SkerryError('SERVER_BUSY', message, { retryable: true, details: { limit: 'gateway_streams' } });
       }
       // A caller that has not been authenticated must not be able to make the store read or send a message.
@@ -93,21 +109,22 @@ export class Gateway {
       this.#streams.add(call);
       const stream = new ResponseStream(this.#options, call, grpc, () => grpc.sendMetadata(this.#headers));
       try {
-        for await (const response of produce(call, stream)) {
-          call.authorize();
-          await stream.send(response);
-        }
+        await respond(call, stream);
         grpc.end();
       } catch (error) {
         // An operation that was aborted does not know why.
-        throw call.signal.aborted ? call.signal.reason : error;
+        const cause: unknown = call.signal.aborted ? call.signal.reason : error;
+        ({ mayHaveWritten } = call);
+        throw mayHaveWritten ? undeterminedError(this.#explain(cause)) : cause;
       } finally {
+        // This ends a read of the next request that is still waiting.
+        call.abort(cancelledError);
         stream.close();
         this.#streams.delete(call);
       }
     };
     // grpc-js takes an error event as the status of the stream.
-    this.#run(grpc, serve, (error) => grpc.emit('error', toCallStatus(error, false)));
+    this.#run(grpc, serve, (error) => grpc.emit('error', toCallStatus(error, mayHaveWritten)));
   }
 
   #run(grpc: ServedCall, serve: (call: GatewayCall) => Promise<void>, fail: (error: SkerryError) => void): void {
@@ -149,4 +166,9 @@ export class Gateway {
       ? new SkerryError(stoppingError.code, stoppingError.message, options)
       : new SkerryError('KEYSPACE_NOT_FOUND', 'the keyspace was dropped', options);
   }
+}
+
+function undeterminedError(cause: SkerryError): SkerryError {
+  const message = `the transaction may have committed, and ResolveTransaction can tell: ${cause.message}`;
+  return new SkerryError('UNDETERMINED', message, { cause });
 }

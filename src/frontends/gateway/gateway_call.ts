@@ -36,12 +36,14 @@ const revealingCodes: ReadonlySet<SkerryErrorCode> = new Set([
 
 /** One call of the service: its caller, its keyspace, its deadline and its cancellation. */
 export class GatewayCall {
+  /** True once a stream has begun to commit. Whatever then ends it must not report that nothing was applied. */
+  mayHaveWritten = false;
   readonly #options: GatewayOptions;
   readonly #pool: KeyspacePool;
   readonly #token: string | null;
   readonly #caller: FrontendCaller;
   /** The time by which the response must be sent, on the monotonic clock, or Infinity. */
-  readonly #endMs: number;
+  #endMs: number;
   readonly #startMs: number;
   readonly #abortController = new AbortController();
   readonly #needs: AccessNeed[] = [];
@@ -80,6 +82,17 @@ export class GatewayCall {
     return { timeoutMs: Math.min(this.#leftUntil(this.#operationEndMs), timeoutMsMax), signal: this.signal };
   }
 
+  /** The same for an operation of several requests, to each of which `timeoutMs` would apply anew. */
+  pagedOptions(): OperationOptions {
+    const { timeoutMs, signal } = this.operationOptions();
+    return { deadline: new Date(this.#options.runtime.wallMs() + timeoutMs), signal };
+  }
+
+  /** Moves the deadline to this long from now, unless it is earlier. */
+  limitTime(timeoutMs: number): void {
+    this.#endMs = Math.min(this.#endMs, this.#options.runtime.nowMs() + timeoutMs);
+  }
+
   get #operationEndMs(): number {
     return this.#endMs === Infinity ? this.#startMs + timeoutMsDefault : this.#endMs;
   }
@@ -112,7 +125,7 @@ export class GatewayCall {
       throw error;
     }
     this.#keyspace = { id: scope.client.keyspaceId, name };
-    this.#caller.require(this.#keyspace, anyGrant);
+    this.check(anyGrant);
     return scope;
   }
 
@@ -131,6 +144,16 @@ export class GatewayCall {
   require(need: AccessNeed): void {
     this.#needs.push(need);
     this.authorize();
+  }
+
+  /** Requires a grant for one request of a stream, which may have any number of them. @throws SkerryError */
+  check(need: AccessNeed): void {
+    this.#caller.require(this.#keyspace, need);
+  }
+
+  /** Logs an event with the user and the keyspace of the call. */
+  log(message: string): void {
+    this.#options.logger.info({ user: this.user, keyspace: this.#keyspace.name }, message);
   }
 
   /** Checks the caller and the required grants against the current rules. @throws SkerryError */

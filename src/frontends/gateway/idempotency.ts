@@ -1,15 +1,24 @@
 import { createHash } from 'node:crypto';
 import { must } from '../../base/assert.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { ClientMutation } from '../../client/core/mutations.js';
 import type { RawTransaction } from '../../client/core/transactions/raw_transaction.js';
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
-import { type MutationResult, WriteRequest, WriteResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import {
+  EnqueueRequest,
+  EnqueueResponse,
+  type MutationResult,
+  type ResolveTransactionRequest,
+  type ResolveTransactionResponse,
+  WriteRequest,
+  WriteResponse,
+} from '../../net/gen/skerry/gateway/v1/gateway.js';
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { idempotencyMs } from './limits.js';
-import { toRejection, type WritePlan } from './write_plan.js';
+import { checkUniqueText, toRejection, type WritePlan } from './write_plan.js';
 
 /**
  * Applies a write at most once, whichever stores its attempts reach. One transaction applies the write and
@@ -28,18 +37,19 @@ export async function writeOnce(
   request: WriteRequest,
   plan: WritePlan,
 ): Promise<WriteResponse> {
-  const key = Buffer.concat([Buffer.of(idempotencyTag), digest(JSON.stringify([call.user, request.idempotencyKey]))]);
-  const content = WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false }).finish();
-  const header = Buffer.concat([Buffer.of(idempotencyFormatVersion), digest(content)]);
+  const key = toRecordKey([call.user, request.idempotencyKey]);
+  const header = toHeader(WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false }).finish());
   // The results of these mutations depend on the entries, and must be known before the commit.
   const readKeys = plan.mutations.filter(({ type }) => type !== 'set').map((mutation) => mutation.key);
   const body = async (transaction: RawTransaction): Promise<WriteResponse> => {
     await transaction.prefetch([key, ...plan.checks.map((check) => check.key), ...readKeys]);
     const record = await transaction.getEntry(key);
-    if (record !== null) return replay(record, header);
+    if (record !== null) {
+      const recorded = WriteResponse.decode(readRecord(record, header));
+      return recorded.applied ? { ...recorded, revision: record.revision } : recorded;
+    }
     const response = await apply(transaction, request, plan);
-    const value = Buffer.concat([header, WriteResponse.encode(response).finish()]);
-    transaction.add({ type: 'set', key, value, expireInMs: idempotencyMs });
+    addRecord(transaction, key, header, WriteResponse.encode(response).finish());
     return response;
   };
   const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true };
@@ -61,7 +71,78 @@ async function apply(transaction: RawTransaction, request: WriteRequest, plan: W
   return { applied: true, revision: 0, failedChecks: [], lostLocks: [], results };
 }
 
-function replay({ value, revision }: DecodedRow, header: Buffer): WriteResponse {
+/** Like writeOnce(). The record has the EnqueueResponse. @throws SkerryError */
+export async function enqueueOnce(
+  call: GatewayCall,
+  client: KeyspaceClient,
+  request: EnqueueRequest,
+  mutations: readonly ClientMutation[],
+  response: EnqueueResponse,
+): Promise<EnqueueResponse> {
+  checkUniqueText('idempotency_key', request.idempotencyKey);
+  const key = toRecordKey([call.user, request.idempotencyKey, 'enqueue']);
+  const header = toHeader(EnqueueRequest.encode({ ...request, keyspace: '' }).finish());
+  const body = async (transaction: RawTransaction): Promise<EnqueueResponse> => {
+    const record = await transaction.getEntry(key);
+    if (record !== null) return EnqueueResponse.decode(readRecord(record, header));
+    for (const mutation of mutations) transaction.add(mutation);
+    addRecord(transaction, key, header, EnqueueResponse.encode(response).finish());
+    return response;
+  };
+  return (await client.transaction(body, { ...call.operationOptions(), isIndependent: true })).value;
+}
+
+/** The record of an interactive transaction has no request. One byte says whether it has committed. */
+const outcomeHeader = Buffer.of(idempotencyFormatVersion);
+const outcomes = { aborted: Buffer.of(0), committed: Buffer.of(1) };
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function transactionRecordKey(call: GatewayCall, transactionId: string): Buffer {
+  checkUniqueText('transaction_id', transactionId);
+  return toRecordKey([call.user, transactionId, 'transaction']);
+}
+
+/** Makes a transaction record its commit. It then commits only if its outcome has not been recorded yet. */
+export function recordCommit(transaction: RawTransaction, key: Buffer): void {
+  transaction.require(key, 0, () => {
+    const message = 'this transaction_id was resolved or has committed before: give each stream an id of its own';
+    return invalidArgument('transaction_id', 'IDEMPOTENCY_KEY_REUSED', message);
+  });
+  addRecord(transaction, key, outcomeHeader, outcomes.committed);
+}
+
+/** Reads the outcome of a transaction. If there is none, it records an abort, which a delayed commit will find. */
+export async function resolveTransaction(
+  call: GatewayCall,
+  { keyspace, transactionId }: ResolveTransactionRequest,
+): Promise<ResolveTransactionResponse> {
+  const { client } = await call.open(keyspace);
+  call.require({ of: 'anything', grant: 'write' });
+  if (transactionId === '') throw invalidArgument('transaction_id', 'MISSING', 'pass the transaction_id of begin');
+  const key = transactionRecordKey(call, transactionId);
+  const body = async (transaction: RawTransaction): Promise<ResolveTransactionResponse> => {
+    const record = await transaction.getEntry(key);
+    if (record === null) addRecord(transaction, key, outcomeHeader, outcomes.aborted);
+    const committed = record !== null && readRecord(record, outcomeHeader).equals(outcomes.committed);
+    return { committed, revision: committed ? record.revision : 0 };
+  };
+  return (await client.transaction(body, { ...call.operationOptions(), isIndependent: true })).value;
+}
+
+function toRecordKey(identity: readonly string[]): Buffer {
+  return Buffer.concat([Buffer.of(idempotencyTag), digest(JSON.stringify(identity))]);
+}
+
+function toHeader(request: Uint8Array): Buffer {
+  return Buffer.concat([Buffer.of(idempotencyFormatVersion), digest(request)]);
+}
+
+function addRecord(transaction: RawTransaction, key: Buffer, header: Buffer, response: Uint8Array): void {
+  transaction.add({ type: 'set', key, value: Buffer.concat([header, response]), expireInMs: idempotencyMs });
+}
+
+/** Returns the part of a record that follows its header. */
+function readRecord({ value }: DecodedRow, header: Buffer): Buffer {
   if (value[0] !== idempotencyFormatVersion) {
     const message = 'a newer release has recorded this idempotency key: retry at a store that has been upgraded';
     throw new SkerryError('UNDETERMINED', message);
@@ -70,8 +151,7 @@ function replay({ value, revision }: DecodedRow, header: Buffer): WriteResponse 
     const message = 'a different request has used this idempotency key: give each write a key of its own';
     throw invalidArgument('idempotency_key', 'IDEMPOTENCY_KEY_REUSED', message);
   }
-  const response = WriteResponse.decode(value.subarray(header.length));
-  return response.applied ? { ...response, revision } : response;
+  return value.subarray(header.length);
 }
 
 function digest(content: string | Uint8Array): Buffer {

@@ -4,7 +4,7 @@ import { type Entry, KeyRange } from '../../net/gen/skerry/gateway/v1/gateway.js
 import { lockTag } from '../../net/wire/client_rows.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
-import type { GatewayCall } from './gateway_call.js';
+import type { AccessNeed } from '../shared/index.js';
 
 /** Whether a key belongs to a lock, a queue or another record that users do not write themselves. */
 export function isReserved(key: Uint8Array): boolean {
@@ -25,15 +25,15 @@ export interface RequestedRange {
   readonly needsFilter: boolean;
 }
 
-/** Converts a range, and requires that the caller may read it. @throws SkerryError */
+/** Converts a range, and passes what is needed to read it to `require`. @throws SkerryError */
 export function selectRange(
-  call: GatewayCall,
+  require: (need: AccessNeed & { readonly of: 'range' }) => void,
   isOrdered: boolean,
   { range = KeyRange.create(), reservedKeys }: { readonly range: KeyRange | undefined; readonly reservedKeys: boolean },
 ): RequestedRange {
   const [prefix, start, end] = [asBuffer(range.prefix), asBuffer(range.start), asBuffer(range.end)];
   if (!reservedKeys && (isReserved(prefix) || isReserved(start))) throw reservedKeyError('range');
-  call.require({ of: 'range', grant: 'read', prefix, start, end });
+  require({ of: 'range', grant: 'read', prefix, start, end });
   const reachesReserved = !reservedKeys && prefix.length === 0 && (end.length === 0 || isReserved(end));
   // A hash keyspace supports no bounds.
   const bound = reachesReserved && isOrdered ? Buffer.of(lockTag) : end;

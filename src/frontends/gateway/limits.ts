@@ -2,7 +2,7 @@
  * The keyspaces for which a store keeps a client. Above this limit, it closes the least recently used one.
  */
 export const openKeyspacesMax: number = 1_024;
-/** The open watches, change feeds and locks of one store. */
+/** The open watches, change feeds, locks, transactions and consumers of one store. */
 export const openStreamsMax: number = 100_000;
 /** How long a stream waits for the routes of its keyspace, before it sends its caller to another store. */
 export const streamOpenMs = 5_000;
@@ -43,6 +43,22 @@ export const renewalWaitMsMax = 1_000;
  * the TTL, and without a gap of more than `gapShare`. A burst before a long task therefore does not count.
  */
 export const regularConfirmations = { count: 3, spanShare: 0.25, gapShare: 0.5 } as const;
+
+/** The keys of a multi-get. They are read in steps, which bounds the memory that large values can take. */
+export const requestKeysMax = 10_000;
+export const readStepKeysMax = 64;
+/** The writes in one request of a transaction, and the messages of an enqueue. They are encoded in one turn. */
+export const requestWritesMax = 1_000;
+/** The keys that a transaction names in advance. Each attempt reads them in one step. */
+export const declaredKeysMax = readStepKeysMax;
+/** A transaction ends long before the record expires that keeps it from committing after it was resolved. */
+export const transactionTimeoutMsMax = 30 * 60_000;
+/** How long the stream of a finished transaction waits for its caller to close the other side. */
+export const halfCloseWaitMs = 1_000;
+/** The delays in the retry policy of a consumer, which stay in memory while it runs. */
+export const backoffStepsMax = 1_000;
+/** A message stores its tag in one byte. */
+export const tagMax = 255;
 
 export const idempotencyKeyBytesMax = 256;
 /** How long the response to a write with an idempotency key is kept. */

@@ -8,8 +8,9 @@ import type { AcquireLock, LockRequest, LockResponse } from '../../net/gen/skerr
 import { revisionText } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { lockValueBytesMax, regularConfirmations, renewalWaitMsMax, renewalWaitShare, streamOpenMs } from './limits.js';
+import { outOfOrderError, readRequest, untilAborted } from './request_reader.js';
 import type { ResponseStream } from './response_stream.js';
-import { decodeLockName } from './write_plan.js';
+import { decodeName } from './write_plan.js';
 
 /**
  * Holds a lock for as long as its stream is open.
@@ -27,8 +28,8 @@ export async function* holdLock(
   responses: ResponseStream,
   stream: Readable,
 ): AsyncGenerator<LockResponse, void> {
-  const first = await readRequest(call, stream);
-  if (first?.$case !== 'acquire') throw invalidArgument('request', 'OUT_OF_ORDER', 'the first request must be acquire');
+  const first = (await readRequest<LockRequest>(call, stream))?.request;
+  if (first?.$case !== 'acquire') throw outOfOrderError('the first request must be acquire');
   responses.startHeartbeats(first.value.heartbeatMs, { token: 0, validForMs: 0, heartbeat: true });
   const scope = await call.open(first.value.keyspace, streamOpenMs);
   const lock = await acquire(call, scope, first.value);
@@ -44,10 +45,8 @@ export async function* holdLock(
     if (lock.signal.aborted) lose();
     yield { token, validForMs: 0, heartbeat: false };
     for (;;) {
-      const request = (await readRequest(call, stream)) ?? (await untilAborted(call.signal));
-      if (request.value !== true) {
-        throw invalidArgument('request', 'OUT_OF_ORDER', 'only confirm or release can follow acquire');
-      }
+      const request = (await readRequest<LockRequest>(call, stream))?.request ?? (await untilAborted(call));
+      if (request.value !== true) throw outOfOrderError('only confirm or release can follow acquire');
       isPromised = request.$case === 'confirm';
       if (!isPromised) return;
       if (isRegular(scope.runtime.nowMs())) lease.stopRenewing();
@@ -75,7 +74,7 @@ function observeConfirmations(ttlMs: number): (nowMs: number) => boolean {
 }
 
 async function acquire(call: GatewayCall, scope: Scope, request: AcquireLock): Promise<Lock> {
-  const name = decodeLockName(request.name);
+  const name = decodeName(request.name, 'name');
   const keys = [scope.keys.locks.encode(name)];
   call.require({ of: 'keys', grant: 'write', keys });
   call.require({ of: 'keys', grant: 'read', keys });
@@ -117,30 +116,4 @@ function parseValue(json: string): unknown {
 
 function lostError(cause: string): SkerryError {
   return new SkerryError('ABORTED', `${cause}: stop the work that it protects`, { details: { reason: 'LOCK_LOST' } });
-}
-
-/** Returns the next request, or null if the caller has closed its side. Later requests stay unread. */
-function readRequest({ signal }: GatewayCall, stream: Readable): Promise<NonNullable<LockRequest['request']> | null> {
-  return new Promise((resolve, reject) => {
-    const poll = (): void => {
-      const message = signal.aborted ? null : (stream.read() as LockRequest | null);
-      if (message === null && !signal.aborted && !stream.readableEnded) return;
-      stream.off('readable', poll).off('end', poll);
-      signal.removeEventListener('abort', poll);
-      if (signal.aborted) reject(signal.reason as Error);
-      else if (message === null) resolve(null);
-      else if (message.request !== undefined) resolve(message.request);
-      else reject(invalidArgument('request', 'UNKNOWN_VALUE', 'a request needs acquire, confirm or release'));
-    };
-    stream.on('readable', poll).on('end', poll);
-    signal.addEventListener('abort', poll);
-    poll();
-  });
-}
-
-function untilAborted(signal: AbortSignal): Promise<never> {
-  return new Promise((_, reject) => {
-    signal.throwIfAborted();
-    signal.addEventListener('abort', () => reject(signal.reason as Error));
-  });
 }

@@ -8,7 +8,7 @@ import type { GatewayCall, GatewayOptions } from './gateway_call.js';
 import { heartbeatMsMax, heartbeatMsMin, responseBytesMax, responseSliceBytes, unreadLingerMs } from './limits.js';
 
 /**
- * The responses of a watch, feed or lock: their backpressure, their heartbeats and the memory that they hold.
+ * The responses of a stream: their backpressure, their heartbeats and the memory that they hold.
  */
 export class ResponseStream {
   readonly #options: GatewayOptions;
@@ -46,7 +46,7 @@ export class ResponseStream {
     });
   }
 
-  /** Counts the changes that wait for the caller. One response of them also exists as an encoded copy. */
+  /** Counts the data that the stream holds for its caller. One response of it also exists as an encoded copy. */
   readonly meter: BufferMeter = (bytes) => {
     if (this.#isClosed) return;
     const before = withCopy(this.#meteredBytes);
@@ -71,11 +71,19 @@ export class ResponseStream {
     this.#timer?.cancel();
   }
 
-  /** Resolves once the connection has accepted the response, which applies backpressure. */
+  async sendAll(responses: AsyncIterable<object>): Promise<void> {
+    for await (const response of responses) await this.send(response);
+  }
+
+  /**
+   * Resolves once the connection has accepted the response, which applies backpressure.
+   * @throws SkerryError if the call has ended, or its caller has lost a grant
+   */
   send(response: object): Promise<void> {
     const { signal } = this.#call;
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
+      this.#call.authorize();
       const abort = (): void => reject(signal.reason as Error);
       signal.addEventListener('abort', abort);
       this.#write(response, () => {

@@ -4,7 +4,7 @@ import { checkTransactionSize } from '../../client/core/transactions/write_buffe
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { type Key, KeyCodec } from '../../client/kv/key_codec.js';
 import { toMapKey } from '../../model/encoded_key.js';
-import type { Mutation, WriteRequest, WriteResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type { HeldLock, Mutation, WriteRequest, WriteResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { Check } from '../../net/wire/kv_codec.js';
 import { isReserved, reservedKeyError } from './key_selection.js';
@@ -21,21 +21,14 @@ export interface WritePlan {
 
 /** @throws SkerryError INVALID_ARGUMENT */
 export function planWrite(request: WriteRequest): WritePlan {
-  if (Buffer.byteLength(request.idempotencyKey) > idempotencyKeyBytesMax) {
-    const message = `idempotency_key can have at most ${idempotencyKeyBytesMax} bytes: use a UUID`;
-    throw invalidArgument('idempotency_key', 'KEY_TOO_LARGE', message);
-  }
+  checkUniqueText('idempotency_key', request.idempotencyKey);
   // An oversized write is rejected before any work is done for each of its keys.
   checkTransactionSize(request.mutations.length, 0);
   const checks = request.checks.map(({ key, revision }) => ({
     key: validateKey(key),
     revision: validateRevision(revision),
   }));
-  for (const { name, token } of request.holding) {
-    // Revision 0 would pass precisely if the lock is not held.
-    if (token === 0) throw invalidArgument('holding', 'OUT_OF_RANGE', 'holding needs the token of the lock');
-    checks.push({ key: KeyCodec.whole.locks.encode(decodeLockName(name)), revision: validateRevision(token) });
-  }
+  for (const held of request.holding) checks.push(toHeldCheck(held));
   const mutations = request.mutations.map(toClientMutation);
   if (checks.length + mutations.length === 0) {
     throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
@@ -48,13 +41,37 @@ export function planWrite(request: WriteRequest): WritePlan {
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function decodeLockName(name: Uint8Array): Key {
-  if (name.length === 0) throw invalidArgument('name', 'KEY_EMPTY', 'a lock needs a name');
+export function checkUniqueText(field: 'idempotency_key' | 'transaction_id', text: string): void {
+  if (Buffer.byteLength(text) <= idempotencyKeyBytesMax) return;
+  throw invalidArgument(
+    field,
+    'KEY_TOO_LARGE',
+    `${field} can have at most ${idempotencyKeyBytesMax} bytes: use a UUID`,
+  );
+}
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function checkElementCount(field: string, count: number, max: number): void {
+  if (count <= max) return;
+  throw invalidArgument(field, 'BATCH_TOO_LARGE', `${field} can have at most ${max} elements: send fewer at a time`);
+}
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function toHeldCheck({ name, token }: HeldLock): Check {
+  // Revision 0 would pass precisely if the lock is not held.
+  if (token === 0) throw invalidArgument('holding', 'OUT_OF_RANGE', 'holding needs the token of the lock');
+  return { key: KeyCodec.whole.locks.encode(decodeName(name, 'name')), revision: validateRevision(token) };
+}
+
+/** Decodes the name of a lock or a queue. @throws SkerryError INVALID_ARGUMENT */
+export function decodeName(name: Uint8Array, field: 'name' | 'queue' | 'dead_letter_queue'): Key {
+  const owner = field === 'name' ? 'a lock' : 'a queue';
+  if (name.length === 0) throw invalidArgument(field, 'KEY_EMPTY', `${owner} needs a name`);
   try {
     return KeyCodec.whole.decode(asBuffer(name));
   } catch (error) {
     if (!(error instanceof SkerryError)) throw error;
-    throw invalidArgument('name', 'MALFORMED', 'the name of a lock must be UTF-8 text or an encoded tuple');
+    throw invalidArgument(field, 'MALFORMED', `the name of ${owner} must be UTF-8 text or an encoded tuple`);
   }
 }
 
@@ -65,7 +82,8 @@ export function toRejection(request: WriteRequest, failed: readonly number[]): W
   return { applied: false, revision: 0, failedChecks: failed.filter((at) => at < count), lostLocks, results: [] };
 }
 
-function toClientMutation({ key: bytes, op, tag, ttlMs, keepExpiry }: Mutation): PlannedMutation {
+/** @throws SkerryError INVALID_ARGUMENT */
+export function toClientMutation({ key: bytes, op, tag, ttlMs, keepExpiry }: Mutation): PlannedMutation {
   const key = validateKey(bytes);
   if (op === undefined || op.value === false) {
     throw invalidArgument('mutations', 'UNKNOWN_VALUE', 'a mutation needs put, delete, increment or touch');

@@ -1,9 +1,11 @@
 import { must } from '../../base/assert.js';
+import { unboundedError } from '../../client/core/arguments.js';
 import { codecs } from '../../client/kv/codecs.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
 import type { GatewayCall } from './gateway_call.js';
 import { writeOnce } from './idempotency.js';
+import { selectRange } from './key_selection.js';
 import { planWrite, toRejection } from './write_plan.js';
 
 export async function write(call: GatewayCall, request: wire.WriteRequest): Promise<wire.WriteResponse> {
@@ -45,6 +47,21 @@ export async function increment(call: GatewayCall, request: wire.IncrementReques
   const { by = '1', ttlMs, keepExpiry } = request;
   const result = await writeKey(call, request, { op: { $case: 'increment', value: by }, ttlMs, keepExpiry });
   return { revision: result.revision, value: result.counter };
+}
+
+export async function deleteRange(
+  call: GatewayCall,
+  request: wire.DeleteRangeRequest,
+): Promise<wire.DeleteRangeResponse> {
+  const { client } = await call.open(request.keyspace);
+  const { range } = selectRange((need) => call.check({ ...need, grant: 'write' }), client.isOrdered, request);
+  // The end that protects the reserved keys does not count as a bound from the caller.
+  const { prefix = [], start = [], end = [] } = request.range ?? {};
+  if (prefix.length + start.length + end.length === 0) throw unboundedError();
+  // The audit log names the store, whose client sends the deletion.
+  call.log('a caller of the gateway deletes a range');
+  await client.deleteRangeByShard(range, call.operationOptions());
+  return {};
 }
 
 async function writeKey(

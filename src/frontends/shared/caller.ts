@@ -14,14 +14,17 @@ export type AccessNeed =
   /** The keys that have the prefix and are in [start, end). An empty part is no restriction. */
   | {
       readonly of: 'range';
-      readonly grant: 'read';
+      readonly grant: 'read' | 'write';
       readonly prefix?: Buffer;
       readonly start: Buffer;
       readonly end: Buffer;
     }
   | { readonly of: 'keyspace'; readonly grant: 'read' | 'write' | 'admin' }
-  /** Any grant in the keyspace. Without one, a user must not even learn that the keyspace exists. */
-  | { readonly of: 'anything'; readonly grant: 'read' };
+  /**
+   * Any grant in the keyspace, or with `write` one to write some key. Without any, a user must not even learn
+   * that the keyspace exists.
+   */
+  | { readonly of: 'anything'; readonly grant: 'read' | 'write' };
 
 /** The caller of a frontend. Every method uses the current rules, so a revocation applies immediately. */
 export class FrontendCaller {
@@ -83,11 +86,12 @@ function isMet(need: AccessNeed, permissions: KeyspacePermissions): boolean {
     }
     case 'range': {
       const { prefix, start, end } = need;
-      return (prefix !== undefined && prefix.length > 0 && read.has(prefix)) || read.hasRange(start, end);
+      const coverage = permissions[need.grant];
+      return (prefix !== undefined && prefix.length > 0 && coverage.has(prefix)) || coverage.hasRange(start, end);
     }
     case 'keyspace':
       return need.grant === 'admin' ? permissions.admin : permissions[need.grant].isAll;
     case 'anything':
-      return permissions.hasAnyAccess;
+      return need.grant === 'write' ? !write.isEmpty : permissions.hasAnyAccess;
   }
 }

@@ -1,6 +1,7 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
-import { validateWholeNumber } from '../../core/arguments.js';
+import type { Check } from '../../../net/wire/kv_codec.js';
+import { type OperationOptions, validateWholeNumber } from '../../core/arguments.js';
 import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import {
   leaseDueShare,
@@ -13,7 +14,6 @@ import {
   releaseTimeoutMs,
 } from '../../limits.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
-import type { ClientMutation } from '../../core/mutations.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {
@@ -230,7 +230,7 @@ export class Lease implements AsyncDisposable {
   }
 
   #delete(entry: LeasedEntry): Promise<unknown> {
-    return this.#host.client.track(this.#write(entry, { type: 'delete', key: entry.key }, releaseTimeoutMs));
+    return this.#host.client.track(this.#write(entry, 'release', releaseTimeoutMs));
   }
 
   #retain(entry: LeasedEntry): void {
@@ -258,7 +258,7 @@ export class Lease implements AsyncDisposable {
     const sent = this.#readClocks();
     const { key } = entry;
     const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
-    const exists = await this.#write(entry, { type: 'touch', key, expireInMs: this.ttl }, leftMs);
+    const exists = await this.#write(entry, 'renew', leftMs);
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.
     if (this.#entries.get(toMapKey(key)) !== entry || exists === null) return;
@@ -269,15 +269,14 @@ export class Lease implements AsyncDisposable {
   }
 
   /** Returns whether the entry still had its revision, or null if the write failed. */
-  async #write(entry: LeasedEntry, mutation: ClientMutation, leftMs: number): Promise<boolean | null> {
+  async #write(entry: LeasedEntry, action: 'renew' | 'release', leftMs: number): Promise<boolean | null> {
     const timeoutMs = Math.max(1, Math.ceil(leftMs));
     try {
       const { client } = this.#host;
-      const request = { checks: [entry], mutations: [mutation] };
-      // A release must not overtake the writes that were made under the lock.
-      const written =
-        mutation.type === 'touch' ? client.writeUrgently(request, { timeoutMs }) : client.write(request, { timeoutMs });
-      return (await written).ok;
+      const options = { timeoutMs };
+      return await (action === 'renew'
+        ? renewEntry(client, entry, this.ttl, options)
+        : releaseEntry(client, entry, options));
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       if (error.code === 'CLIENT_CLOSED') this.#finish('ended because its client was closed');
@@ -332,6 +331,23 @@ export class Lease implements AsyncDisposable {
     const { runtime } = this.#host;
     return { nowMs: runtime.nowMs(), wallMs: runtime.wallMs() };
   }
+}
+
+/** Extends the TTL of a leased entry. Returns false if it no longer has its revision. @throws SkerryError */
+export async function renewEntry(
+  client: KeyspaceClient,
+  entry: Check,
+  ttl: number,
+  options: OperationOptions,
+): Promise<boolean> {
+  const touch = { type: 'touch', key: entry.key, expireInMs: ttl } as const;
+  return (await client.writeUrgently({ checks: [entry], mutations: [touch] }, options)).ok;
+}
+
+/** Deletes a leased entry. Returns false if it no longer has its revision. @throws SkerryError */
+export async function releaseEntry(client: KeyspaceClient, entry: Check, options: OperationOptions): Promise<boolean> {
+  // A release must not overtake the writes that were made under the lock.
+  return (await client.write({ checks: [entry], mutations: [{ type: 'delete', key: entry.key }] }, options)).ok;
 }
 
 const never: ClockReading = { nowMs: Infinity, wallMs: Infinity };

@@ -10,7 +10,7 @@ import { noEntry, type Revision, type Scope } from '../../kv/entry.js';
 import { copyKey, KeyCodec, type Key } from '../../kv/key_codec.js';
 import { ValueCodec } from '../../kv/value_codec.js';
 import { lockWaitersMax, lockTtlMsDefault, retryDelays } from '../../limits.js';
-import { Lease, validateTtl } from './lease.js';
+import { Lease, renewEntry, validateTtl } from './lease.js';
 
 /** The stored value of a lock. */
 export interface LockRecord {
@@ -133,8 +133,7 @@ export async function resumeLock(
   const finish = lease.begin([check.key]);
   let isHeld = false;
   try {
-    const touch = { type: 'touch', key: check.key, expireInMs: ttl } as const;
-    isHeld = (await scope.client.writeUrgently({ checks: [check], mutations: [touch] }, options)).ok;
+    isHeld = await renewEntry(scope.client, check, ttl, options);
   } finally {
     finish(isHeld ? check.revision : null);
     if (!isHeld) lease.abandon();

@@ -272,6 +272,50 @@ func (x *KeyRange) GetFullScan() bool {
 	return false
 }
 
+type GetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entry         *Entry                 `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetResponse) Reset() {
+	*x = GetResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetResponse) ProtoMessage() {}
+
+func (x *GetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
+func (*GetResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *GetResponse) GetEntry() *Entry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
 type RangeRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -289,7 +333,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +345,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +358,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{2}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RangeRequest) GetKeyspace() string {
@@ -390,7 +434,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -402,7 +446,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -415,7 +459,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{3}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RangeResponse) GetEntries() []*Entry {
@@ -442,7 +486,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +498,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +511,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{4}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Check) GetKey() []byte {
@@ -494,7 +538,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +550,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +563,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{5}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HeldLock) GetName() []byte {
@@ -555,7 +599,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +611,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +624,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{6}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -696,7 +740,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +752,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +765,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{7}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WriteRequest) GetKeyspace() string {
@@ -779,7 +823,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +835,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +848,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{8}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WriteResponse) GetApplied() bool {
@@ -852,7 +896,7 @@ type MutationResult struct {
 
 func (x *MutationResult) Reset() {
 	*x = MutationResult{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +908,7 @@ func (x *MutationResult) String() string {
 func (*MutationResult) ProtoMessage() {}
 
 func (x *MutationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +921,7 @@ func (x *MutationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationResult.ProtoReflect.Descriptor instead.
 func (*MutationResult) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MutationResult) GetFound() bool {
@@ -908,7 +952,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +964,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +977,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -988,7 +1032,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1044,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1057,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -1044,7 +1088,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1100,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1113,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Change) GetType() ChangeType {
@@ -1129,7 +1173,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1185,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1198,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangesRequest) GetKeyspace() string {
@@ -1219,7 +1263,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1275,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1288,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangesResponse) GetChanges() []*Change {
@@ -1296,7 +1340,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1352,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1365,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LockRequest) GetRequest() isLockRequest_Request {
@@ -1397,7 +1441,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1453,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1466,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AcquireLock) GetKeyspace() string {
@@ -1499,7 +1543,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1555,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1568,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LockResponse) GetToken() uint64 {
@@ -1548,6 +1592,2274 @@ func (x *LockResponse) GetHeartbeat() bool {
 	return false
 }
 
+type GetManyRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keys           [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Consistency    Consistency            `protobuf:"varint,3,opt,name=consistency,proto3,enum=skerry_go.gateway.v1.Consistency" json:"consistency,omitempty"`
+	MaxStalenessMs *uint32                `protobuf:"varint,4,opt,name=max_staleness_ms,json=maxStalenessMs,proto3,oneof" json:"max_staleness_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GetManyRequest) Reset() {
+	*x = GetManyRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetManyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetManyRequest) ProtoMessage() {}
+
+func (x *GetManyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetManyRequest.ProtoReflect.Descriptor instead.
+func (*GetManyRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *GetManyRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *GetManyRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *GetManyRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *GetManyRequest) GetMaxStalenessMs() uint32 {
+	if x != nil && x.MaxStalenessMs != nil {
+		return *x.MaxStalenessMs
+	}
+	return 0
+}
+
+type GetManyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*GetResponse         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetManyResponse) Reset() {
+	*x = GetManyResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetManyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetManyResponse) ProtoMessage() {}
+
+func (x *GetManyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetManyResponse.ProtoReflect.Descriptor instead.
+func (*GetManyResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *GetManyResponse) GetResults() []*GetResponse {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type CountRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Range          *KeyRange              `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	Consistency    Consistency            `protobuf:"varint,3,opt,name=consistency,proto3,enum=skerry_go.gateway.v1.Consistency" json:"consistency,omitempty"`
+	MaxStalenessMs *uint32                `protobuf:"varint,4,opt,name=max_staleness_ms,json=maxStalenessMs,proto3,oneof" json:"max_staleness_ms,omitempty"`
+	ReservedKeys   bool                   `protobuf:"varint,5,opt,name=reserved_keys,json=reservedKeys,proto3" json:"reserved_keys,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CountRequest) Reset() {
+	*x = CountRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRequest) ProtoMessage() {}
+
+func (x *CountRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
+func (*CountRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CountRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *CountRequest) GetRange() *KeyRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *CountRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *CountRequest) GetMaxStalenessMs() uint32 {
+	if x != nil && x.MaxStalenessMs != nil {
+		return *x.MaxStalenessMs
+	}
+	return 0
+}
+
+func (x *CountRequest) GetReservedKeys() bool {
+	if x != nil {
+		return x.ReservedKeys
+	}
+	return false
+}
+
+type CountResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountResponse) Reset() {
+	*x = CountResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountResponse) ProtoMessage() {}
+
+func (x *CountResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
+func (*CountResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CountResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type DeleteRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Range         *KeyRange              `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	ReservedKeys  bool                   `protobuf:"varint,3,opt,name=reserved_keys,json=reservedKeys,proto3" json:"reserved_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRangeRequest) Reset() {
+	*x = DeleteRangeRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRangeRequest) ProtoMessage() {}
+
+func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
+func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *DeleteRangeRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *DeleteRangeRequest) GetRange() *KeyRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *DeleteRangeRequest) GetReservedKeys() bool {
+	if x != nil {
+		return x.ReservedKeys
+	}
+	return false
+}
+
+type DeleteRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRangeResponse) Reset() {
+	*x = DeleteRangeResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRangeResponse) ProtoMessage() {}
+
+func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
+func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{24}
+}
+
+type TransactionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Request:
+	//
+	//	*TransactionRequest_Begin
+	//	*TransactionRequest_GetMany
+	//	*TransactionRequest_Range
+	//	*TransactionRequest_Count
+	//	*TransactionRequest_Flush
+	//	*TransactionRequest_Commit
+	//	*TransactionRequest_Rollback
+	Request       isTransactionRequest_Request `protobuf_oneof:"request"`
+	Mutations     []*Mutation                  `protobuf:"bytes,8,rep,name=mutations,proto3" json:"mutations,omitempty"`
+	Messages      []*NewMessage                `protobuf:"bytes,9,rep,name=messages,proto3" json:"messages,omitempty"`
+	Holding       []*HeldLock                  `protobuf:"bytes,10,rep,name=holding,proto3" json:"holding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionRequest) Reset() {
+	*x = TransactionRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionRequest) ProtoMessage() {}
+
+func (x *TransactionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionRequest.ProtoReflect.Descriptor instead.
+func (*TransactionRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TransactionRequest) GetRequest() isTransactionRequest_Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetBegin() *BeginTransaction {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_Begin); ok {
+			return x.Begin
+		}
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetGetMany() *GetManyRequest {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_GetMany); ok {
+			return x.GetMany
+		}
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetRange() *RangeRequest {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_Range); ok {
+			return x.Range
+		}
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetCount() *CountRequest {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_Count); ok {
+			return x.Count
+		}
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetFlush() bool {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_Flush); ok {
+			return x.Flush
+		}
+	}
+	return false
+}
+
+func (x *TransactionRequest) GetCommit() bool {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_Commit); ok {
+			return x.Commit
+		}
+	}
+	return false
+}
+
+func (x *TransactionRequest) GetRollback() bool {
+	if x != nil {
+		if x, ok := x.Request.(*TransactionRequest_Rollback); ok {
+			return x.Rollback
+		}
+	}
+	return false
+}
+
+func (x *TransactionRequest) GetMutations() []*Mutation {
+	if x != nil {
+		return x.Mutations
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetMessages() []*NewMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *TransactionRequest) GetHolding() []*HeldLock {
+	if x != nil {
+		return x.Holding
+	}
+	return nil
+}
+
+type isTransactionRequest_Request interface {
+	isTransactionRequest_Request()
+}
+
+type TransactionRequest_Begin struct {
+	Begin *BeginTransaction `protobuf:"bytes,1,opt,name=begin,proto3,oneof"`
+}
+
+type TransactionRequest_GetMany struct {
+	GetMany *GetManyRequest `protobuf:"bytes,2,opt,name=get_many,json=getMany,proto3,oneof"`
+}
+
+type TransactionRequest_Range struct {
+	Range *RangeRequest `protobuf:"bytes,3,opt,name=range,proto3,oneof"`
+}
+
+type TransactionRequest_Count struct {
+	Count *CountRequest `protobuf:"bytes,4,opt,name=count,proto3,oneof"`
+}
+
+type TransactionRequest_Flush struct {
+	Flush bool `protobuf:"varint,5,opt,name=flush,proto3,oneof"`
+}
+
+type TransactionRequest_Commit struct {
+	Commit bool `protobuf:"varint,6,opt,name=commit,proto3,oneof"`
+}
+
+type TransactionRequest_Rollback struct {
+	Rollback bool `protobuf:"varint,7,opt,name=rollback,proto3,oneof"`
+}
+
+func (*TransactionRequest_Begin) isTransactionRequest_Request() {}
+
+func (*TransactionRequest_GetMany) isTransactionRequest_Request() {}
+
+func (*TransactionRequest_Range) isTransactionRequest_Request() {}
+
+func (*TransactionRequest_Count) isTransactionRequest_Request() {}
+
+func (*TransactionRequest_Flush) isTransactionRequest_Request() {}
+
+func (*TransactionRequest_Commit) isTransactionRequest_Request() {}
+
+func (*TransactionRequest_Rollback) isTransactionRequest_Request() {}
+
+type BeginTransaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	TimeoutMs     uint32                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	TransactionId string                 `protobuf:"bytes,3,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
+	Keys          [][]byte               `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"`
+	ReadOnly      bool                   `protobuf:"varint,5,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	ReservedKeys  bool                   `protobuf:"varint,6,opt,name=reserved_keys,json=reservedKeys,proto3" json:"reserved_keys,omitempty"`
+	HeartbeatMs   uint32                 `protobuf:"varint,7,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginTransaction) Reset() {
+	*x = BeginTransaction{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginTransaction) ProtoMessage() {}
+
+func (x *BeginTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginTransaction.ProtoReflect.Descriptor instead.
+func (*BeginTransaction) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *BeginTransaction) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *BeginTransaction) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *BeginTransaction) GetTransactionId() string {
+	if x != nil {
+		return x.TransactionId
+	}
+	return ""
+}
+
+func (x *BeginTransaction) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *BeginTransaction) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *BeginTransaction) GetReservedKeys() bool {
+	if x != nil {
+		return x.ReservedKeys
+	}
+	return false
+}
+
+func (x *BeginTransaction) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
+type TransactionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Response:
+	//
+	//	*TransactionResponse_Attempt
+	//	*TransactionResponse_GetMany
+	//	*TransactionResponse_Range
+	//	*TransactionResponse_Count
+	//	*TransactionResponse_Flush
+	//	*TransactionResponse_Committed
+	//	*TransactionResponse_RolledBack
+	Response      isTransactionResponse_Response `protobuf_oneof:"response"`
+	Heartbeat     bool                           `protobuf:"varint,8,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionResponse) Reset() {
+	*x = TransactionResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionResponse) ProtoMessage() {}
+
+func (x *TransactionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionResponse.ProtoReflect.Descriptor instead.
+func (*TransactionResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *TransactionResponse) GetResponse() isTransactionResponse_Response {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *TransactionResponse) GetAttempt() *TransactionAttempt {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_Attempt); ok {
+			return x.Attempt
+		}
+	}
+	return nil
+}
+
+func (x *TransactionResponse) GetGetMany() *GetManyResponse {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_GetMany); ok {
+			return x.GetMany
+		}
+	}
+	return nil
+}
+
+func (x *TransactionResponse) GetRange() *RangeResponse {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_Range); ok {
+			return x.Range
+		}
+	}
+	return nil
+}
+
+func (x *TransactionResponse) GetCount() *CountResponse {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_Count); ok {
+			return x.Count
+		}
+	}
+	return nil
+}
+
+func (x *TransactionResponse) GetFlush() bool {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_Flush); ok {
+			return x.Flush
+		}
+	}
+	return false
+}
+
+func (x *TransactionResponse) GetCommitted() *TransactionCommitted {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_Committed); ok {
+			return x.Committed
+		}
+	}
+	return nil
+}
+
+func (x *TransactionResponse) GetRolledBack() bool {
+	if x != nil {
+		if x, ok := x.Response.(*TransactionResponse_RolledBack); ok {
+			return x.RolledBack
+		}
+	}
+	return false
+}
+
+func (x *TransactionResponse) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return false
+}
+
+type isTransactionResponse_Response interface {
+	isTransactionResponse_Response()
+}
+
+type TransactionResponse_Attempt struct {
+	Attempt *TransactionAttempt `protobuf:"bytes,1,opt,name=attempt,proto3,oneof"`
+}
+
+type TransactionResponse_GetMany struct {
+	GetMany *GetManyResponse `protobuf:"bytes,2,opt,name=get_many,json=getMany,proto3,oneof"`
+}
+
+type TransactionResponse_Range struct {
+	Range *RangeResponse `protobuf:"bytes,3,opt,name=range,proto3,oneof"`
+}
+
+type TransactionResponse_Count struct {
+	Count *CountResponse `protobuf:"bytes,4,opt,name=count,proto3,oneof"`
+}
+
+type TransactionResponse_Flush struct {
+	Flush bool `protobuf:"varint,5,opt,name=flush,proto3,oneof"`
+}
+
+type TransactionResponse_Committed struct {
+	Committed *TransactionCommitted `protobuf:"bytes,6,opt,name=committed,proto3,oneof"`
+}
+
+type TransactionResponse_RolledBack struct {
+	RolledBack bool `protobuf:"varint,7,opt,name=rolled_back,json=rolledBack,proto3,oneof"`
+}
+
+func (*TransactionResponse_Attempt) isTransactionResponse_Response() {}
+
+func (*TransactionResponse_GetMany) isTransactionResponse_Response() {}
+
+func (*TransactionResponse_Range) isTransactionResponse_Response() {}
+
+func (*TransactionResponse_Count) isTransactionResponse_Response() {}
+
+func (*TransactionResponse_Flush) isTransactionResponse_Response() {}
+
+func (*TransactionResponse_Committed) isTransactionResponse_Response() {}
+
+func (*TransactionResponse_RolledBack) isTransactionResponse_Response() {}
+
+type TransactionAttempt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Results       []*GetResponse         `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionAttempt) Reset() {
+	*x = TransactionAttempt{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionAttempt) ProtoMessage() {}
+
+func (x *TransactionAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionAttempt.ProtoReflect.Descriptor instead.
+func (*TransactionAttempt) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *TransactionAttempt) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TransactionAttempt) GetResults() []*GetResponse {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type TransactionCommitted struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionCommitted) Reset() {
+	*x = TransactionCommitted{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionCommitted) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionCommitted) ProtoMessage() {}
+
+func (x *TransactionCommitted) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionCommitted.ProtoReflect.Descriptor instead.
+func (*TransactionCommitted) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *TransactionCommitted) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type ResolveTransactionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	TransactionId string                 `protobuf:"bytes,2,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveTransactionRequest) Reset() {
+	*x = ResolveTransactionRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveTransactionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveTransactionRequest) ProtoMessage() {}
+
+func (x *ResolveTransactionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveTransactionRequest.ProtoReflect.Descriptor instead.
+func (*ResolveTransactionRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ResolveTransactionRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ResolveTransactionRequest) GetTransactionId() string {
+	if x != nil {
+		return x.TransactionId
+	}
+	return ""
+}
+
+type ResolveTransactionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Committed     bool                   `protobuf:"varint,1,opt,name=committed,proto3" json:"committed,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveTransactionResponse) Reset() {
+	*x = ResolveTransactionResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveTransactionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveTransactionResponse) ProtoMessage() {}
+
+func (x *ResolveTransactionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveTransactionResponse.ProtoReflect.Descriptor instead.
+func (*ResolveTransactionResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *ResolveTransactionResponse) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
+}
+
+func (x *ResolveTransactionResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type NewMessage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         []byte                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Tag           uint32                 `protobuf:"varint,3,opt,name=tag,proto3" json:"tag,omitempty"`
+	DelayMs       uint64                 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewMessage) Reset() {
+	*x = NewMessage{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewMessage) ProtoMessage() {}
+
+func (x *NewMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewMessage.ProtoReflect.Descriptor instead.
+func (*NewMessage) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *NewMessage) GetQueue() []byte {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *NewMessage) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *NewMessage) GetTag() uint32 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *NewMessage) GetDelayMs() uint64 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
+}
+
+type EnqueueRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Messages       []*NewMessage          `protobuf:"bytes,2,rep,name=messages,proto3" json:"messages,omitempty"`
+	IdempotencyKey string                 `protobuf:"bytes,3,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *EnqueueRequest) Reset() {
+	*x = EnqueueRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnqueueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnqueueRequest) ProtoMessage() {}
+
+func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
+func (*EnqueueRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *EnqueueRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *EnqueueRequest) GetMessages() []*NewMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *EnqueueRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
+type EnqueueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnqueueResponse) Reset() {
+	*x = EnqueueResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnqueueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnqueueResponse) ProtoMessage() {}
+
+func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
+func (*EnqueueResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *EnqueueResponse) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+type ConsumeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Request:
+	//
+	//	*ConsumeRequest_Start
+	//	*ConsumeRequest_Ack
+	//	*ConsumeRequest_Fail
+	//	*ConsumeRequest_Confirm
+	//	*ConsumeRequest_Stop
+	Request       isConsumeRequest_Request `protobuf_oneof:"request"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumeRequest) Reset() {
+	*x = ConsumeRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumeRequest) ProtoMessage() {}
+
+func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
+func (*ConsumeRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ConsumeRequest) GetRequest() isConsumeRequest_Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *ConsumeRequest) GetStart() *StartConsumer {
+	if x != nil {
+		if x, ok := x.Request.(*ConsumeRequest_Start); ok {
+			return x.Start
+		}
+	}
+	return nil
+}
+
+func (x *ConsumeRequest) GetAck() uint64 {
+	if x != nil {
+		if x, ok := x.Request.(*ConsumeRequest_Ack); ok {
+			return x.Ack
+		}
+	}
+	return 0
+}
+
+func (x *ConsumeRequest) GetFail() *FailDelivery {
+	if x != nil {
+		if x, ok := x.Request.(*ConsumeRequest_Fail); ok {
+			return x.Fail
+		}
+	}
+	return nil
+}
+
+func (x *ConsumeRequest) GetConfirm() bool {
+	if x != nil {
+		if x, ok := x.Request.(*ConsumeRequest_Confirm); ok {
+			return x.Confirm
+		}
+	}
+	return false
+}
+
+func (x *ConsumeRequest) GetStop() bool {
+	if x != nil {
+		if x, ok := x.Request.(*ConsumeRequest_Stop); ok {
+			return x.Stop
+		}
+	}
+	return false
+}
+
+type isConsumeRequest_Request interface {
+	isConsumeRequest_Request()
+}
+
+type ConsumeRequest_Start struct {
+	Start *StartConsumer `protobuf:"bytes,1,opt,name=start,proto3,oneof"`
+}
+
+type ConsumeRequest_Ack struct {
+	Ack uint64 `protobuf:"varint,2,opt,name=ack,proto3,oneof"`
+}
+
+type ConsumeRequest_Fail struct {
+	Fail *FailDelivery `protobuf:"bytes,3,opt,name=fail,proto3,oneof"`
+}
+
+type ConsumeRequest_Confirm struct {
+	Confirm bool `protobuf:"varint,4,opt,name=confirm,proto3,oneof"`
+}
+
+type ConsumeRequest_Stop struct {
+	Stop bool `protobuf:"varint,5,opt,name=stop,proto3,oneof"`
+}
+
+func (*ConsumeRequest_Start) isConsumeRequest_Request() {}
+
+func (*ConsumeRequest_Ack) isConsumeRequest_Request() {}
+
+func (*ConsumeRequest_Fail) isConsumeRequest_Request() {}
+
+func (*ConsumeRequest_Confirm) isConsumeRequest_Request() {}
+
+func (*ConsumeRequest_Stop) isConsumeRequest_Request() {}
+
+type StartConsumer struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace            string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Queue               []byte                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Concurrency         uint32                 `protobuf:"varint,3,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
+	VisibilityTimeoutMs uint32                 `protobuf:"varint,4,opt,name=visibility_timeout_ms,json=visibilityTimeoutMs,proto3" json:"visibility_timeout_ms,omitempty"`
+	NoRenew             bool                   `protobuf:"varint,5,opt,name=no_renew,json=noRenew,proto3" json:"no_renew,omitempty"`
+	MaxAttempts         uint32                 `protobuf:"varint,6,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	BackoffMs           []uint64               `protobuf:"varint,7,rep,packed,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`
+	DeadLetterQueue     []byte                 `protobuf:"bytes,8,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
+	DiscardDeadLetters  bool                   `protobuf:"varint,9,opt,name=discard_dead_letters,json=discardDeadLetters,proto3" json:"discard_dead_letters,omitempty"`
+	HeartbeatMs         uint32                 `protobuf:"varint,10,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *StartConsumer) Reset() {
+	*x = StartConsumer{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartConsumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartConsumer) ProtoMessage() {}
+
+func (x *StartConsumer) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartConsumer.ProtoReflect.Descriptor instead.
+func (*StartConsumer) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *StartConsumer) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *StartConsumer) GetQueue() []byte {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *StartConsumer) GetConcurrency() uint32 {
+	if x != nil {
+		return x.Concurrency
+	}
+	return 0
+}
+
+func (x *StartConsumer) GetVisibilityTimeoutMs() uint32 {
+	if x != nil {
+		return x.VisibilityTimeoutMs
+	}
+	return 0
+}
+
+func (x *StartConsumer) GetNoRenew() bool {
+	if x != nil {
+		return x.NoRenew
+	}
+	return false
+}
+
+func (x *StartConsumer) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *StartConsumer) GetBackoffMs() []uint64 {
+	if x != nil {
+		return x.BackoffMs
+	}
+	return nil
+}
+
+func (x *StartConsumer) GetDeadLetterQueue() []byte {
+	if x != nil {
+		return x.DeadLetterQueue
+	}
+	return nil
+}
+
+func (x *StartConsumer) GetDiscardDeadLetters() bool {
+	if x != nil {
+		return x.DiscardDeadLetters
+	}
+	return false
+}
+
+func (x *StartConsumer) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
+type FailDelivery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DeliveryId    uint64                 `protobuf:"varint,1,opt,name=delivery_id,json=deliveryId,proto3" json:"delivery_id,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailDelivery) Reset() {
+	*x = FailDelivery{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailDelivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailDelivery) ProtoMessage() {}
+
+func (x *FailDelivery) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailDelivery.ProtoReflect.Descriptor instead.
+func (*FailDelivery) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *FailDelivery) GetDeliveryId() uint64 {
+	if x != nil {
+		return x.DeliveryId
+	}
+	return 0
+}
+
+func (x *FailDelivery) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type ConsumeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Response:
+	//
+	//	*ConsumeResponse_Started
+	//	*ConsumeResponse_Delivery
+	//	*ConsumeResponse_Expired
+	//	*ConsumeResponse_Warning
+	Response      isConsumeResponse_Response `protobuf_oneof:"response"`
+	Heartbeat     bool                       `protobuf:"varint,5,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumeResponse) Reset() {
+	*x = ConsumeResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumeResponse) ProtoMessage() {}
+
+func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
+func (*ConsumeResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ConsumeResponse) GetResponse() isConsumeResponse_Response {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *ConsumeResponse) GetStarted() bool {
+	if x != nil {
+		if x, ok := x.Response.(*ConsumeResponse_Started); ok {
+			return x.Started
+		}
+	}
+	return false
+}
+
+func (x *ConsumeResponse) GetDelivery() *Delivery {
+	if x != nil {
+		if x, ok := x.Response.(*ConsumeResponse_Delivery); ok {
+			return x.Delivery
+		}
+	}
+	return nil
+}
+
+func (x *ConsumeResponse) GetExpired() uint64 {
+	if x != nil {
+		if x, ok := x.Response.(*ConsumeResponse_Expired); ok {
+			return x.Expired
+		}
+	}
+	return 0
+}
+
+func (x *ConsumeResponse) GetWarning() string {
+	if x != nil {
+		if x, ok := x.Response.(*ConsumeResponse_Warning); ok {
+			return x.Warning
+		}
+	}
+	return ""
+}
+
+func (x *ConsumeResponse) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return false
+}
+
+type isConsumeResponse_Response interface {
+	isConsumeResponse_Response()
+}
+
+type ConsumeResponse_Started struct {
+	Started bool `protobuf:"varint,1,opt,name=started,proto3,oneof"`
+}
+
+type ConsumeResponse_Delivery struct {
+	Delivery *Delivery `protobuf:"bytes,2,opt,name=delivery,proto3,oneof"`
+}
+
+type ConsumeResponse_Expired struct {
+	Expired uint64 `protobuf:"varint,3,opt,name=expired,proto3,oneof"`
+}
+
+type ConsumeResponse_Warning struct {
+	Warning string `protobuf:"bytes,4,opt,name=warning,proto3,oneof"`
+}
+
+func (*ConsumeResponse_Started) isConsumeResponse_Response() {}
+
+func (*ConsumeResponse_Delivery) isConsumeResponse_Response() {}
+
+func (*ConsumeResponse_Expired) isConsumeResponse_Response() {}
+
+func (*ConsumeResponse_Warning) isConsumeResponse_Response() {}
+
+type Delivery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DeliveryId    uint64                 `protobuf:"varint,1,opt,name=delivery_id,json=deliveryId,proto3" json:"delivery_id,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	Tag           uint32                 `protobuf:"varint,4,opt,name=tag,proto3" json:"tag,omitempty"`
+	Attempt       uint32                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	EnqueuedAtMs  uint64                 `protobuf:"varint,6,opt,name=enqueued_at_ms,json=enqueuedAtMs,proto3" json:"enqueued_at_ms,omitempty"`
+	LastError     string                 `protobuf:"bytes,7,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Delivery) Reset() {
+	*x = Delivery{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Delivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Delivery) ProtoMessage() {}
+
+func (x *Delivery) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
+func (*Delivery) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *Delivery) GetDeliveryId() uint64 {
+	if x != nil {
+		return x.DeliveryId
+	}
+	return 0
+}
+
+func (x *Delivery) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Delivery) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Delivery) GetTag() uint32 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *Delivery) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Delivery) GetEnqueuedAtMs() uint64 {
+	if x != nil {
+		return x.EnqueuedAtMs
+	}
+	return 0
+}
+
+func (x *Delivery) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
+type CountMessagesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Queue         []byte                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountMessagesRequest) Reset() {
+	*x = CountMessagesRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountMessagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountMessagesRequest) ProtoMessage() {}
+
+func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountMessagesRequest.ProtoReflect.Descriptor instead.
+func (*CountMessagesRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *CountMessagesRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *CountMessagesRequest) GetQueue() []byte {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+type CountMessagesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountMessagesResponse) Reset() {
+	*x = CountMessagesResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountMessagesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountMessagesResponse) ProtoMessage() {}
+
+func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountMessagesResponse.ProtoReflect.Descriptor instead.
+func (*CountMessagesResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *CountMessagesResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type LeasedEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeasedEntry) Reset() {
+	*x = LeasedEntry{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeasedEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeasedEntry) ProtoMessage() {}
+
+func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeasedEntry.ProtoReflect.Descriptor instead.
+func (*LeasedEntry) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *LeasedEntry) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *LeasedEntry) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type RenewLeaseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	TtlMs         uint32                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	Entries       []*LeasedEntry         `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewLeaseRequest) Reset() {
+	*x = RenewLeaseRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewLeaseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewLeaseRequest) ProtoMessage() {}
+
+func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewLeaseRequest.ProtoReflect.Descriptor instead.
+func (*RenewLeaseRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *RenewLeaseRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *RenewLeaseRequest) GetTtlMs() uint32 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *RenewLeaseRequest) GetEntries() []*LeasedEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+type RenewLeaseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ValidForMs    uint32                 `protobuf:"varint,1,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	Dropped       []uint32               `protobuf:"varint,2,rep,packed,name=dropped,proto3" json:"dropped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewLeaseResponse) Reset() {
+	*x = RenewLeaseResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewLeaseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewLeaseResponse) ProtoMessage() {}
+
+func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewLeaseResponse.ProtoReflect.Descriptor instead.
+func (*RenewLeaseResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *RenewLeaseResponse) GetValidForMs() uint32 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+func (x *RenewLeaseResponse) GetDropped() []uint32 {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
+type ReleaseLeaseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Entries       []*LeasedEntry         `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseLeaseRequest) Reset() {
+	*x = ReleaseLeaseRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseLeaseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseLeaseRequest) ProtoMessage() {}
+
+func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseLeaseRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseLeaseRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ReleaseLeaseRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ReleaseLeaseRequest) GetEntries() []*LeasedEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+type ReleaseLeaseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseLeaseResponse) Reset() {
+	*x = ReleaseLeaseResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseLeaseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseLeaseResponse) ProtoMessage() {}
+
+func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseLeaseResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseLeaseResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
+}
+
+type LockHolder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	ValueJson     string                 `protobuf:"bytes,2,opt,name=value_json,json=valueJson,proto3" json:"value_json,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockHolder) Reset() {
+	*x = LockHolder{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockHolder) ProtoMessage() {}
+
+func (x *LockHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
+func (*LockHolder) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *LockHolder) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *LockHolder) GetValueJson() string {
+	if x != nil {
+		return x.ValueJson
+	}
+	return ""
+}
+
+type GetLockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLockRequest) Reset() {
+	*x = GetLockRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLockRequest) ProtoMessage() {}
+
+func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
+func (*GetLockRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *GetLockRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *GetLockRequest) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+type GetLockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Holder        *LockHolder            `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLockResponse) Reset() {
+	*x = GetLockResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLockResponse) ProtoMessage() {}
+
+func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
+func (*GetLockResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *GetLockResponse) GetHolder() *LockHolder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+type WatchLockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	HeartbeatMs   uint32                 `protobuf:"varint,3,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchLockRequest) Reset() {
+	*x = WatchLockRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchLockRequest) ProtoMessage() {}
+
+func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchLockRequest.ProtoReflect.Descriptor instead.
+func (*WatchLockRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *WatchLockRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *WatchLockRequest) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *WatchLockRequest) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
+type WatchLockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Holder        *LockHolder            `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	Heartbeat     bool                   `protobuf:"varint,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchLockResponse) Reset() {
+	*x = WatchLockResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchLockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchLockResponse) ProtoMessage() {}
+
+func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchLockResponse.ProtoReflect.Descriptor instead.
+func (*WatchLockResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *WatchLockResponse) GetHolder() *LockHolder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+func (x *WatchLockResponse) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return false
+}
+
 var File_skerry_go_gateway_v1_gateway_proto protoreflect.FileDescriptor
 
 const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
@@ -1563,7 +3875,9 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x1b\n" +
-	"\tfull_scan\x18\x04 \x01(\bR\bfullScan\"\xfa\x02\n" +
+	"\tfull_scan\x18\x04 \x01(\bR\bfullScan\"@\n" +
+	"\vGetResponse\x121\n" +
+	"\x05entry\x18\x01 \x01(\v2\x1b.skerry_go.gateway.v1.EntryR\x05entry\"\xfa\x02\n" +
 	"\fRangeRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x124\n" +
 	"\x05range\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.KeyRangeR\x05range\x12\x14\n" +
@@ -1665,7 +3979,165 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12 \n" +
 	"\fvalid_for_ms\x18\x02 \x01(\rR\n" +
 	"validForMs\x12\x1c\n" +
-	"\theartbeat\x18\x03 \x01(\bR\theartbeat*y\n" +
+	"\theartbeat\x18\x03 \x01(\bR\theartbeat\"\xc9\x01\n" +
+	"\x0eGetManyRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12C\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2!.skerry_go.gateway.v1.ConsistencyR\vconsistency\x12-\n" +
+	"\x10max_staleness_ms\x18\x04 \x01(\rH\x00R\x0emaxStalenessMs\x88\x01\x01B\x13\n" +
+	"\x11_max_staleness_ms\"N\n" +
+	"\x0fGetManyResponse\x12;\n" +
+	"\aresults\x18\x01 \x03(\v2!.skerry_go.gateway.v1.GetResponseR\aresults\"\x8e\x02\n" +
+	"\fCountRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x124\n" +
+	"\x05range\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.KeyRangeR\x05range\x12C\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2!.skerry_go.gateway.v1.ConsistencyR\vconsistency\x12-\n" +
+	"\x10max_staleness_ms\x18\x04 \x01(\rH\x00R\x0emaxStalenessMs\x88\x01\x01\x12#\n" +
+	"\rreserved_keys\x18\x05 \x01(\bR\freservedKeysB\x13\n" +
+	"\x11_max_staleness_ms\"%\n" +
+	"\rCountResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x8b\x01\n" +
+	"\x12DeleteRangeRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x124\n" +
+	"\x05range\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.KeyRangeR\x05range\x12#\n" +
+	"\rreserved_keys\x18\x03 \x01(\bR\freservedKeys\"\x15\n" +
+	"\x13DeleteRangeResponse\"\xa0\x04\n" +
+	"\x12TransactionRequest\x12>\n" +
+	"\x05begin\x18\x01 \x01(\v2&.skerry_go.gateway.v1.BeginTransactionH\x00R\x05begin\x12A\n" +
+	"\bget_many\x18\x02 \x01(\v2$.skerry_go.gateway.v1.GetManyRequestH\x00R\agetMany\x12:\n" +
+	"\x05range\x18\x03 \x01(\v2\".skerry_go.gateway.v1.RangeRequestH\x00R\x05range\x12:\n" +
+	"\x05count\x18\x04 \x01(\v2\".skerry_go.gateway.v1.CountRequestH\x00R\x05count\x12\x16\n" +
+	"\x05flush\x18\x05 \x01(\bH\x00R\x05flush\x12\x18\n" +
+	"\x06commit\x18\x06 \x01(\bH\x00R\x06commit\x12\x1c\n" +
+	"\brollback\x18\a \x01(\bH\x00R\brollback\x12<\n" +
+	"\tmutations\x18\b \x03(\v2\x1e.skerry_go.gateway.v1.MutationR\tmutations\x12<\n" +
+	"\bmessages\x18\t \x03(\v2 .skerry_go.gateway.v1.NewMessageR\bmessages\x128\n" +
+	"\aholding\x18\n" +
+	" \x03(\v2\x1e.skerry_go.gateway.v1.HeldLockR\aholdingB\t\n" +
+	"\arequest\"\xed\x01\n" +
+	"\x10BeginTransaction\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12%\n" +
+	"\x0etransaction_id\x18\x03 \x01(\tR\rtransactionId\x12\x12\n" +
+	"\x04keys\x18\x04 \x03(\fR\x04keys\x12\x1b\n" +
+	"\tread_only\x18\x05 \x01(\bR\breadOnly\x12#\n" +
+	"\rreserved_keys\x18\x06 \x01(\bR\freservedKeys\x12!\n" +
+	"\fheartbeat_ms\x18\a \x01(\rR\vheartbeatMs\"\xca\x03\n" +
+	"\x13TransactionResponse\x12D\n" +
+	"\aattempt\x18\x01 \x01(\v2(.skerry_go.gateway.v1.TransactionAttemptH\x00R\aattempt\x12B\n" +
+	"\bget_many\x18\x02 \x01(\v2%.skerry_go.gateway.v1.GetManyResponseH\x00R\agetMany\x12;\n" +
+	"\x05range\x18\x03 \x01(\v2#.skerry_go.gateway.v1.RangeResponseH\x00R\x05range\x12;\n" +
+	"\x05count\x18\x04 \x01(\v2#.skerry_go.gateway.v1.CountResponseH\x00R\x05count\x12\x16\n" +
+	"\x05flush\x18\x05 \x01(\bH\x00R\x05flush\x12J\n" +
+	"\tcommitted\x18\x06 \x01(\v2*.skerry_go.gateway.v1.TransactionCommittedH\x00R\tcommitted\x12!\n" +
+	"\vrolled_back\x18\a \x01(\bH\x00R\n" +
+	"rolledBack\x12\x1c\n" +
+	"\theartbeat\x18\b \x01(\bR\theartbeatB\n" +
+	"\n" +
+	"\bresponse\"i\n" +
+	"\x12TransactionAttempt\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12;\n" +
+	"\aresults\x18\x02 \x03(\v2!.skerry_go.gateway.v1.GetResponseR\aresults\"2\n" +
+	"\x14TransactionCommitted\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"^\n" +
+	"\x19ResolveTransactionRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
+	"\x0etransaction_id\x18\x02 \x01(\tR\rtransactionId\"V\n" +
+	"\x1aResolveTransactionResponse\x12\x1c\n" +
+	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"e\n" +
+	"\n" +
+	"NewMessage\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x10\n" +
+	"\x03tag\x18\x03 \x01(\rR\x03tag\x12\x19\n" +
+	"\bdelay_ms\x18\x04 \x01(\x04R\adelayMs\"\x93\x01\n" +
+	"\x0eEnqueueRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12<\n" +
+	"\bmessages\x18\x02 \x03(\v2 .skerry_go.gateway.v1.NewMessageR\bmessages\x12'\n" +
+	"\x0fidempotency_key\x18\x03 \x01(\tR\x0eidempotencyKey\"#\n" +
+	"\x0fEnqueueResponse\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"\xd8\x01\n" +
+	"\x0eConsumeRequest\x12;\n" +
+	"\x05start\x18\x01 \x01(\v2#.skerry_go.gateway.v1.StartConsumerH\x00R\x05start\x12\x12\n" +
+	"\x03ack\x18\x02 \x01(\x04H\x00R\x03ack\x128\n" +
+	"\x04fail\x18\x03 \x01(\v2\".skerry_go.gateway.v1.FailDeliveryH\x00R\x04fail\x12\x1a\n" +
+	"\aconfirm\x18\x04 \x01(\bH\x00R\aconfirm\x12\x14\n" +
+	"\x04stop\x18\x05 \x01(\bH\x00R\x04stopB\t\n" +
+	"\arequest\"\xf5\x02\n" +
+	"\rStartConsumer\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\fR\x05queue\x12 \n" +
+	"\vconcurrency\x18\x03 \x01(\rR\vconcurrency\x122\n" +
+	"\x15visibility_timeout_ms\x18\x04 \x01(\rR\x13visibilityTimeoutMs\x12\x19\n" +
+	"\bno_renew\x18\x05 \x01(\bR\anoRenew\x12!\n" +
+	"\fmax_attempts\x18\x06 \x01(\rR\vmaxAttempts\x12\x1d\n" +
+	"\n" +
+	"backoff_ms\x18\a \x03(\x04R\tbackoffMs\x12*\n" +
+	"\x11dead_letter_queue\x18\b \x01(\fR\x0fdeadLetterQueue\x120\n" +
+	"\x14discard_dead_letters\x18\t \x01(\bR\x12discardDeadLetters\x12!\n" +
+	"\fheartbeat_ms\x18\n" +
+	" \x01(\rR\vheartbeatMs\"E\n" +
+	"\fFailDelivery\x12\x1f\n" +
+	"\vdelivery_id\x18\x01 \x01(\x04R\n" +
+	"deliveryId\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\xcd\x01\n" +
+	"\x0fConsumeResponse\x12\x1a\n" +
+	"\astarted\x18\x01 \x01(\bH\x00R\astarted\x12<\n" +
+	"\bdelivery\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.DeliveryH\x00R\bdelivery\x12\x1a\n" +
+	"\aexpired\x18\x03 \x01(\x04H\x00R\aexpired\x12\x1a\n" +
+	"\awarning\x18\x04 \x01(\tH\x00R\awarning\x12\x1c\n" +
+	"\theartbeat\x18\x05 \x01(\bR\theartbeatB\n" +
+	"\n" +
+	"\bresponse\"\xc2\x01\n" +
+	"\bDelivery\x12\x1f\n" +
+	"\vdelivery_id\x18\x01 \x01(\x04R\n" +
+	"deliveryId\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x10\n" +
+	"\x03tag\x18\x04 \x01(\rR\x03tag\x12\x18\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\x12$\n" +
+	"\x0eenqueued_at_ms\x18\x06 \x01(\x04R\fenqueuedAtMs\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\a \x01(\tR\tlastError\"H\n" +
+	"\x14CountMessagesRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\fR\x05queue\"-\n" +
+	"\x15CountMessagesResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\";\n" +
+	"\vLeasedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x83\x01\n" +
+	"\x11RenewLeaseRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x15\n" +
+	"\x06ttl_ms\x18\x02 \x01(\rR\x05ttlMs\x12;\n" +
+	"\aentries\x18\x03 \x03(\v2!.skerry_go.gateway.v1.LeasedEntryR\aentries\"P\n" +
+	"\x12RenewLeaseResponse\x12 \n" +
+	"\fvalid_for_ms\x18\x01 \x01(\rR\n" +
+	"validForMs\x12\x18\n" +
+	"\adropped\x18\x02 \x03(\rR\adropped\"n\n" +
+	"\x13ReleaseLeaseRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12;\n" +
+	"\aentries\x18\x02 \x03(\v2!.skerry_go.gateway.v1.LeasedEntryR\aentries\"\x16\n" +
+	"\x14ReleaseLeaseResponse\"A\n" +
+	"\n" +
+	"LockHolder\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
+	"\n" +
+	"value_json\x18\x02 \x01(\tR\tvalueJson\"@\n" +
+	"\x0eGetLockRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\"K\n" +
+	"\x0fGetLockResponse\x128\n" +
+	"\x06holder\x18\x01 \x01(\v2 .skerry_go.gateway.v1.LockHolderR\x06holder\"e\n" +
+	"\x10WatchLockRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\x12!\n" +
+	"\fheartbeat_ms\x18\x03 \x01(\rR\vheartbeatMs\"k\n" +
+	"\x11WatchLockResponse\x128\n" +
+	"\x06holder\x18\x01 \x01(\v2 .skerry_go.gateway.v1.LockHolderR\x06holder\x12\x1c\n" +
+	"\theartbeat\x18\x02 \x01(\bR\theartbeat*y\n" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x01\x12\x18\n" +
@@ -1693,49 +4165,110 @@ func file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_gateway_v1_gateway_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_skerry_go_gateway_v1_gateway_proto_goTypes = []any{
-	(Consistency)(0),        // 0: skerry_go.gateway.v1.Consistency
-	(ChangeType)(0),         // 1: skerry_go.gateway.v1.ChangeType
-	(*Entry)(nil),           // 2: skerry_go.gateway.v1.Entry
-	(*KeyRange)(nil),        // 3: skerry_go.gateway.v1.KeyRange
-	(*RangeRequest)(nil),    // 4: skerry_go.gateway.v1.RangeRequest
-	(*RangeResponse)(nil),   // 5: skerry_go.gateway.v1.RangeResponse
-	(*Check)(nil),           // 6: skerry_go.gateway.v1.Check
-	(*HeldLock)(nil),        // 7: skerry_go.gateway.v1.HeldLock
-	(*Mutation)(nil),        // 8: skerry_go.gateway.v1.Mutation
-	(*WriteRequest)(nil),    // 9: skerry_go.gateway.v1.WriteRequest
-	(*WriteResponse)(nil),   // 10: skerry_go.gateway.v1.WriteResponse
-	(*MutationResult)(nil),  // 11: skerry_go.gateway.v1.MutationResult
-	(*WatchRequest)(nil),    // 12: skerry_go.gateway.v1.WatchRequest
-	(*WatchResponse)(nil),   // 13: skerry_go.gateway.v1.WatchResponse
-	(*Change)(nil),          // 14: skerry_go.gateway.v1.Change
-	(*ChangesRequest)(nil),  // 15: skerry_go.gateway.v1.ChangesRequest
-	(*ChangesResponse)(nil), // 16: skerry_go.gateway.v1.ChangesResponse
-	(*LockRequest)(nil),     // 17: skerry_go.gateway.v1.LockRequest
-	(*AcquireLock)(nil),     // 18: skerry_go.gateway.v1.AcquireLock
-	(*LockResponse)(nil),    // 19: skerry_go.gateway.v1.LockResponse
+	(Consistency)(0),                   // 0: skerry_go.gateway.v1.Consistency
+	(ChangeType)(0),                    // 1: skerry_go.gateway.v1.ChangeType
+	(*Entry)(nil),                      // 2: skerry_go.gateway.v1.Entry
+	(*KeyRange)(nil),                   // 3: skerry_go.gateway.v1.KeyRange
+	(*GetResponse)(nil),                // 4: skerry_go.gateway.v1.GetResponse
+	(*RangeRequest)(nil),               // 5: skerry_go.gateway.v1.RangeRequest
+	(*RangeResponse)(nil),              // 6: skerry_go.gateway.v1.RangeResponse
+	(*Check)(nil),                      // 7: skerry_go.gateway.v1.Check
+	(*HeldLock)(nil),                   // 8: skerry_go.gateway.v1.HeldLock
+	(*Mutation)(nil),                   // 9: skerry_go.gateway.v1.Mutation
+	(*WriteRequest)(nil),               // 10: skerry_go.gateway.v1.WriteRequest
+	(*WriteResponse)(nil),              // 11: skerry_go.gateway.v1.WriteResponse
+	(*MutationResult)(nil),             // 12: skerry_go.gateway.v1.MutationResult
+	(*WatchRequest)(nil),               // 13: skerry_go.gateway.v1.WatchRequest
+	(*WatchResponse)(nil),              // 14: skerry_go.gateway.v1.WatchResponse
+	(*Change)(nil),                     // 15: skerry_go.gateway.v1.Change
+	(*ChangesRequest)(nil),             // 16: skerry_go.gateway.v1.ChangesRequest
+	(*ChangesResponse)(nil),            // 17: skerry_go.gateway.v1.ChangesResponse
+	(*LockRequest)(nil),                // 18: skerry_go.gateway.v1.LockRequest
+	(*AcquireLock)(nil),                // 19: skerry_go.gateway.v1.AcquireLock
+	(*LockResponse)(nil),               // 20: skerry_go.gateway.v1.LockResponse
+	(*GetManyRequest)(nil),             // 21: skerry_go.gateway.v1.GetManyRequest
+	(*GetManyResponse)(nil),            // 22: skerry_go.gateway.v1.GetManyResponse
+	(*CountRequest)(nil),               // 23: skerry_go.gateway.v1.CountRequest
+	(*CountResponse)(nil),              // 24: skerry_go.gateway.v1.CountResponse
+	(*DeleteRangeRequest)(nil),         // 25: skerry_go.gateway.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),        // 26: skerry_go.gateway.v1.DeleteRangeResponse
+	(*TransactionRequest)(nil),         // 27: skerry_go.gateway.v1.TransactionRequest
+	(*BeginTransaction)(nil),           // 28: skerry_go.gateway.v1.BeginTransaction
+	(*TransactionResponse)(nil),        // 29: skerry_go.gateway.v1.TransactionResponse
+	(*TransactionAttempt)(nil),         // 30: skerry_go.gateway.v1.TransactionAttempt
+	(*TransactionCommitted)(nil),       // 31: skerry_go.gateway.v1.TransactionCommitted
+	(*ResolveTransactionRequest)(nil),  // 32: skerry_go.gateway.v1.ResolveTransactionRequest
+	(*ResolveTransactionResponse)(nil), // 33: skerry_go.gateway.v1.ResolveTransactionResponse
+	(*NewMessage)(nil),                 // 34: skerry_go.gateway.v1.NewMessage
+	(*EnqueueRequest)(nil),             // 35: skerry_go.gateway.v1.EnqueueRequest
+	(*EnqueueResponse)(nil),            // 36: skerry_go.gateway.v1.EnqueueResponse
+	(*ConsumeRequest)(nil),             // 37: skerry_go.gateway.v1.ConsumeRequest
+	(*StartConsumer)(nil),              // 38: skerry_go.gateway.v1.StartConsumer
+	(*FailDelivery)(nil),               // 39: skerry_go.gateway.v1.FailDelivery
+	(*ConsumeResponse)(nil),            // 40: skerry_go.gateway.v1.ConsumeResponse
+	(*Delivery)(nil),                   // 41: skerry_go.gateway.v1.Delivery
+	(*CountMessagesRequest)(nil),       // 42: skerry_go.gateway.v1.CountMessagesRequest
+	(*CountMessagesResponse)(nil),      // 43: skerry_go.gateway.v1.CountMessagesResponse
+	(*LeasedEntry)(nil),                // 44: skerry_go.gateway.v1.LeasedEntry
+	(*RenewLeaseRequest)(nil),          // 45: skerry_go.gateway.v1.RenewLeaseRequest
+	(*RenewLeaseResponse)(nil),         // 46: skerry_go.gateway.v1.RenewLeaseResponse
+	(*ReleaseLeaseRequest)(nil),        // 47: skerry_go.gateway.v1.ReleaseLeaseRequest
+	(*ReleaseLeaseResponse)(nil),       // 48: skerry_go.gateway.v1.ReleaseLeaseResponse
+	(*LockHolder)(nil),                 // 49: skerry_go.gateway.v1.LockHolder
+	(*GetLockRequest)(nil),             // 50: skerry_go.gateway.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 51: skerry_go.gateway.v1.GetLockResponse
+	(*WatchLockRequest)(nil),           // 52: skerry_go.gateway.v1.WatchLockRequest
+	(*WatchLockResponse)(nil),          // 53: skerry_go.gateway.v1.WatchLockResponse
 }
 var file_skerry_go_gateway_v1_gateway_proto_depIdxs = []int32{
-	3,  // 0: skerry_go.gateway.v1.RangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	0,  // 1: skerry_go.gateway.v1.RangeRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
-	2,  // 2: skerry_go.gateway.v1.RangeResponse.entries:type_name -> skerry_go.gateway.v1.Entry
-	6,  // 3: skerry_go.gateway.v1.WriteRequest.checks:type_name -> skerry_go.gateway.v1.Check
-	7,  // 4: skerry_go.gateway.v1.WriteRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
-	8,  // 5: skerry_go.gateway.v1.WriteRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
-	11, // 6: skerry_go.gateway.v1.WriteResponse.results:type_name -> skerry_go.gateway.v1.MutationResult
-	3,  // 7: skerry_go.gateway.v1.WatchRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	14, // 8: skerry_go.gateway.v1.WatchResponse.changes:type_name -> skerry_go.gateway.v1.Change
-	1,  // 9: skerry_go.gateway.v1.Change.type:type_name -> skerry_go.gateway.v1.ChangeType
-	2,  // 10: skerry_go.gateway.v1.Change.entry:type_name -> skerry_go.gateway.v1.Entry
-	3,  // 11: skerry_go.gateway.v1.ChangesRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	14, // 12: skerry_go.gateway.v1.ChangesResponse.changes:type_name -> skerry_go.gateway.v1.Change
-	18, // 13: skerry_go.gateway.v1.LockRequest.acquire:type_name -> skerry_go.gateway.v1.AcquireLock
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	2,  // 0: skerry_go.gateway.v1.GetResponse.entry:type_name -> skerry_go.gateway.v1.Entry
+	3,  // 1: skerry_go.gateway.v1.RangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	0,  // 2: skerry_go.gateway.v1.RangeRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
+	2,  // 3: skerry_go.gateway.v1.RangeResponse.entries:type_name -> skerry_go.gateway.v1.Entry
+	7,  // 4: skerry_go.gateway.v1.WriteRequest.checks:type_name -> skerry_go.gateway.v1.Check
+	8,  // 5: skerry_go.gateway.v1.WriteRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
+	9,  // 6: skerry_go.gateway.v1.WriteRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
+	12, // 7: skerry_go.gateway.v1.WriteResponse.results:type_name -> skerry_go.gateway.v1.MutationResult
+	3,  // 8: skerry_go.gateway.v1.WatchRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	15, // 9: skerry_go.gateway.v1.WatchResponse.changes:type_name -> skerry_go.gateway.v1.Change
+	1,  // 10: skerry_go.gateway.v1.Change.type:type_name -> skerry_go.gateway.v1.ChangeType
+	2,  // 11: skerry_go.gateway.v1.Change.entry:type_name -> skerry_go.gateway.v1.Entry
+	3,  // 12: skerry_go.gateway.v1.ChangesRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	15, // 13: skerry_go.gateway.v1.ChangesResponse.changes:type_name -> skerry_go.gateway.v1.Change
+	19, // 14: skerry_go.gateway.v1.LockRequest.acquire:type_name -> skerry_go.gateway.v1.AcquireLock
+	0,  // 15: skerry_go.gateway.v1.GetManyRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
+	4,  // 16: skerry_go.gateway.v1.GetManyResponse.results:type_name -> skerry_go.gateway.v1.GetResponse
+	3,  // 17: skerry_go.gateway.v1.CountRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	0,  // 18: skerry_go.gateway.v1.CountRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
+	3,  // 19: skerry_go.gateway.v1.DeleteRangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	28, // 20: skerry_go.gateway.v1.TransactionRequest.begin:type_name -> skerry_go.gateway.v1.BeginTransaction
+	21, // 21: skerry_go.gateway.v1.TransactionRequest.get_many:type_name -> skerry_go.gateway.v1.GetManyRequest
+	5,  // 22: skerry_go.gateway.v1.TransactionRequest.range:type_name -> skerry_go.gateway.v1.RangeRequest
+	23, // 23: skerry_go.gateway.v1.TransactionRequest.count:type_name -> skerry_go.gateway.v1.CountRequest
+	9,  // 24: skerry_go.gateway.v1.TransactionRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
+	34, // 25: skerry_go.gateway.v1.TransactionRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	8,  // 26: skerry_go.gateway.v1.TransactionRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
+	30, // 27: skerry_go.gateway.v1.TransactionResponse.attempt:type_name -> skerry_go.gateway.v1.TransactionAttempt
+	22, // 28: skerry_go.gateway.v1.TransactionResponse.get_many:type_name -> skerry_go.gateway.v1.GetManyResponse
+	6,  // 29: skerry_go.gateway.v1.TransactionResponse.range:type_name -> skerry_go.gateway.v1.RangeResponse
+	24, // 30: skerry_go.gateway.v1.TransactionResponse.count:type_name -> skerry_go.gateway.v1.CountResponse
+	31, // 31: skerry_go.gateway.v1.TransactionResponse.committed:type_name -> skerry_go.gateway.v1.TransactionCommitted
+	4,  // 32: skerry_go.gateway.v1.TransactionAttempt.results:type_name -> skerry_go.gateway.v1.GetResponse
+	34, // 33: skerry_go.gateway.v1.EnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	38, // 34: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
+	39, // 35: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
+	41, // 36: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
+	44, // 37: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	44, // 38: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	49, // 39: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	49, // 40: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_gateway_v1_gateway_proto_init() }
@@ -1743,17 +4276,50 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 	if File_skerry_go_gateway_v1_gateway_proto != nil {
 		return
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[2].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[6].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[3].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[7].OneofWrappers = []any{
 		(*Mutation_Put)(nil),
 		(*Mutation_Delete)(nil),
 		(*Mutation_Increment)(nil),
 		(*Mutation_Touch)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[15].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[16].OneofWrappers = []any{
 		(*LockRequest_Acquire)(nil),
 		(*LockRequest_Confirm)(nil),
 		(*LockRequest_Release)(nil),
+	}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[19].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[21].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[25].OneofWrappers = []any{
+		(*TransactionRequest_Begin)(nil),
+		(*TransactionRequest_GetMany)(nil),
+		(*TransactionRequest_Range)(nil),
+		(*TransactionRequest_Count)(nil),
+		(*TransactionRequest_Flush)(nil),
+		(*TransactionRequest_Commit)(nil),
+		(*TransactionRequest_Rollback)(nil),
+	}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[27].OneofWrappers = []any{
+		(*TransactionResponse_Attempt)(nil),
+		(*TransactionResponse_GetMany)(nil),
+		(*TransactionResponse_Range)(nil),
+		(*TransactionResponse_Count)(nil),
+		(*TransactionResponse_Flush)(nil),
+		(*TransactionResponse_Committed)(nil),
+		(*TransactionResponse_RolledBack)(nil),
+	}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[35].OneofWrappers = []any{
+		(*ConsumeRequest_Start)(nil),
+		(*ConsumeRequest_Ack)(nil),
+		(*ConsumeRequest_Fail)(nil),
+		(*ConsumeRequest_Confirm)(nil),
+		(*ConsumeRequest_Stop)(nil),
+	}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[38].OneofWrappers = []any{
+		(*ConsumeResponse_Started)(nil),
+		(*ConsumeResponse_Delivery)(nil),
+		(*ConsumeResponse_Expired)(nil),
+		(*ConsumeResponse_Warning)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1761,7 +4327,7 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_gateway_v1_gateway_proto_rawDesc), len(file_skerry_go_gateway_v1_gateway_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

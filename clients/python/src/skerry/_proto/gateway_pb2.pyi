@@ -54,6 +54,24 @@ class AcquireLock(_message.Message):
     heartbeat_ms: int
     def __init__(self, keyspace: _Optional[str] = ..., name: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., no_wait: _Optional[bool] = ..., wait_timeout_ms: _Optional[int] = ..., value_json: _Optional[str] = ..., resume_token: _Optional[int] = ..., will_confirm: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
 
+class BeginTransaction(_message.Message):
+    __slots__ = ("keyspace", "timeout_ms", "transaction_id", "keys", "read_only", "reserved_keys", "heartbeat_ms")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_ID_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    timeout_ms: int
+    transaction_id: str
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    read_only: bool
+    reserved_keys: bool
+    heartbeat_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., transaction_id: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read_only: _Optional[bool] = ..., reserved_keys: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
+
 class Change(_message.Message):
     __slots__ = ("type", "key", "revision", "entry", "sort_key", "end_sort_key")
     TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -110,6 +128,116 @@ class Check(_message.Message):
     revision: int
     def __init__(self, key: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
+class ConsumeRequest(_message.Message):
+    __slots__ = ("start", "ack", "fail", "confirm", "stop")
+    START_FIELD_NUMBER: _ClassVar[int]
+    ACK_FIELD_NUMBER: _ClassVar[int]
+    FAIL_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
+    STOP_FIELD_NUMBER: _ClassVar[int]
+    start: StartConsumer
+    ack: int
+    fail: FailDelivery
+    confirm: bool
+    stop: bool
+    def __init__(self, start: _Optional[_Union[StartConsumer, _Mapping]] = ..., ack: _Optional[int] = ..., fail: _Optional[_Union[FailDelivery, _Mapping]] = ..., confirm: _Optional[bool] = ..., stop: _Optional[bool] = ...) -> None: ...
+
+class ConsumeResponse(_message.Message):
+    __slots__ = ("started", "delivery", "expired", "warning", "heartbeat")
+    STARTED_FIELD_NUMBER: _ClassVar[int]
+    DELIVERY_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    started: bool
+    delivery: Delivery
+    expired: int
+    warning: str
+    heartbeat: bool
+    def __init__(self, started: _Optional[bool] = ..., delivery: _Optional[_Union[Delivery, _Mapping]] = ..., expired: _Optional[int] = ..., warning: _Optional[str] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
+
+class CountMessagesRequest(_message.Message):
+    __slots__ = ("keyspace", "queue")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    queue: bytes
+    def __init__(self, keyspace: _Optional[str] = ..., queue: _Optional[bytes] = ...) -> None: ...
+
+class CountMessagesResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
+class CountRequest(_message.Message):
+    __slots__ = ("keyspace", "range", "consistency", "max_staleness_ms", "reserved_keys")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    RANGE_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    MAX_STALENESS_MS_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    range: KeyRange
+    consistency: Consistency
+    max_staleness_ms: int
+    reserved_keys: bool
+    def __init__(self, keyspace: _Optional[str] = ..., range: _Optional[_Union[KeyRange, _Mapping]] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., max_staleness_ms: _Optional[int] = ..., reserved_keys: _Optional[bool] = ...) -> None: ...
+
+class CountResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
+class DeleteRangeRequest(_message.Message):
+    __slots__ = ("keyspace", "range", "reserved_keys")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    RANGE_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    range: KeyRange
+    reserved_keys: bool
+    def __init__(self, keyspace: _Optional[str] = ..., range: _Optional[_Union[KeyRange, _Mapping]] = ..., reserved_keys: _Optional[bool] = ...) -> None: ...
+
+class DeleteRangeResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class Delivery(_message.Message):
+    __slots__ = ("delivery_id", "id", "value", "tag", "attempt", "enqueued_at_ms", "last_error")
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    ENQUEUED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    delivery_id: int
+    id: str
+    value: bytes
+    tag: int
+    attempt: int
+    enqueued_at_ms: int
+    last_error: str
+    def __init__(self, delivery_id: _Optional[int] = ..., id: _Optional[str] = ..., value: _Optional[bytes] = ..., tag: _Optional[int] = ..., attempt: _Optional[int] = ..., enqueued_at_ms: _Optional[int] = ..., last_error: _Optional[str] = ...) -> None: ...
+
+class EnqueueRequest(_message.Message):
+    __slots__ = ("keyspace", "messages", "idempotency_key")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    IDEMPOTENCY_KEY_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    messages: _containers.RepeatedCompositeFieldContainer[NewMessage]
+    idempotency_key: str
+    def __init__(self, keyspace: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[NewMessage, _Mapping]]] = ..., idempotency_key: _Optional[str] = ...) -> None: ...
+
+class EnqueueResponse(_message.Message):
+    __slots__ = ("ids",)
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, ids: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class Entry(_message.Message):
     __slots__ = ("key", "value", "tag", "revision", "expires_at_ms")
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +251,52 @@ class Entry(_message.Message):
     revision: int
     expires_at_ms: int
     def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., tag: _Optional[int] = ..., revision: _Optional[int] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+
+class FailDelivery(_message.Message):
+    __slots__ = ("delivery_id", "error")
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    delivery_id: int
+    error: str
+    def __init__(self, delivery_id: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+
+class GetLockRequest(_message.Message):
+    __slots__ = ("keyspace", "name")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    name: bytes
+    def __init__(self, keyspace: _Optional[str] = ..., name: _Optional[bytes] = ...) -> None: ...
+
+class GetLockResponse(_message.Message):
+    __slots__ = ("holder",)
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    holder: LockHolder
+    def __init__(self, holder: _Optional[_Union[LockHolder, _Mapping]] = ...) -> None: ...
+
+class GetManyRequest(_message.Message):
+    __slots__ = ("keyspace", "keys", "consistency", "max_staleness_ms")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    MAX_STALENESS_MS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    consistency: Consistency
+    max_staleness_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., max_staleness_ms: _Optional[int] = ...) -> None: ...
+
+class GetManyResponse(_message.Message):
+    __slots__ = ("results",)
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[GetResponse]
+    def __init__(self, results: _Optional[_Iterable[_Union[GetResponse, _Mapping]]] = ...) -> None: ...
+
+class GetResponse(_message.Message):
+    __slots__ = ("entry",)
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    entry: Entry
+    def __init__(self, entry: _Optional[_Union[Entry, _Mapping]] = ...) -> None: ...
 
 class HeldLock(_message.Message):
     __slots__ = ("name", "token")
@@ -143,6 +317,22 @@ class KeyRange(_message.Message):
     end: bytes
     full_scan: bool
     def __init__(self, prefix: _Optional[bytes] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ..., full_scan: _Optional[bool] = ...) -> None: ...
+
+class LeasedEntry(_message.Message):
+    __slots__ = ("key", "revision")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    revision: int
+    def __init__(self, key: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class LockHolder(_message.Message):
+    __slots__ = ("token", "value_json")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    VALUE_JSON_FIELD_NUMBER: _ClassVar[int]
+    token: int
+    value_json: str
+    def __init__(self, token: _Optional[int] = ..., value_json: _Optional[str] = ...) -> None: ...
 
 class LockRequest(_message.Message):
     __slots__ = ("acquire", "confirm", "release")
@@ -192,6 +382,18 @@ class MutationResult(_message.Message):
     counter: int
     def __init__(self, found: _Optional[bool] = ..., counter: _Optional[int] = ...) -> None: ...
 
+class NewMessage(_message.Message):
+    __slots__ = ("queue", "value", "tag", "delay_ms")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    queue: bytes
+    value: bytes
+    tag: int
+    delay_ms: int
+    def __init__(self, queue: _Optional[bytes] = ..., value: _Optional[bytes] = ..., tag: _Optional[int] = ..., delay_ms: _Optional[int] = ...) -> None: ...
+
 class RangeRequest(_message.Message):
     __slots__ = ("keyspace", "range", "limit", "reverse", "keys_only", "page_token", "consistency", "max_staleness_ms", "reserved_keys")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
@@ -221,6 +423,152 @@ class RangeResponse(_message.Message):
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     next_page_token: str
     def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class ReleaseLeaseRequest(_message.Message):
+    __slots__ = ("keyspace", "entries")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    entries: _containers.RepeatedCompositeFieldContainer[LeasedEntry]
+    def __init__(self, keyspace: _Optional[str] = ..., entries: _Optional[_Iterable[_Union[LeasedEntry, _Mapping]]] = ...) -> None: ...
+
+class ReleaseLeaseResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RenewLeaseRequest(_message.Message):
+    __slots__ = ("keyspace", "ttl_ms", "entries")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    ttl_ms: int
+    entries: _containers.RepeatedCompositeFieldContainer[LeasedEntry]
+    def __init__(self, keyspace: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[LeasedEntry, _Mapping]]] = ...) -> None: ...
+
+class RenewLeaseResponse(_message.Message):
+    __slots__ = ("valid_for_ms", "dropped")
+    VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_FIELD_NUMBER: _ClassVar[int]
+    valid_for_ms: int
+    dropped: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, valid_for_ms: _Optional[int] = ..., dropped: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ResolveTransactionRequest(_message.Message):
+    __slots__ = ("keyspace", "transaction_id")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_ID_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    transaction_id: str
+    def __init__(self, keyspace: _Optional[str] = ..., transaction_id: _Optional[str] = ...) -> None: ...
+
+class ResolveTransactionResponse(_message.Message):
+    __slots__ = ("committed", "revision")
+    COMMITTED_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    committed: bool
+    revision: int
+    def __init__(self, committed: _Optional[bool] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class StartConsumer(_message.Message):
+    __slots__ = ("keyspace", "queue", "concurrency", "visibility_timeout_ms", "no_renew", "max_attempts", "backoff_ms", "dead_letter_queue", "discard_dead_letters", "heartbeat_ms")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
+    VISIBILITY_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    NO_RENEW_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    BACKOFF_MS_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_QUEUE_FIELD_NUMBER: _ClassVar[int]
+    DISCARD_DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    queue: bytes
+    concurrency: int
+    visibility_timeout_ms: int
+    no_renew: bool
+    max_attempts: int
+    backoff_ms: _containers.RepeatedScalarFieldContainer[int]
+    dead_letter_queue: bytes
+    discard_dead_letters: bool
+    heartbeat_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., queue: _Optional[bytes] = ..., concurrency: _Optional[int] = ..., visibility_timeout_ms: _Optional[int] = ..., no_renew: _Optional[bool] = ..., max_attempts: _Optional[int] = ..., backoff_ms: _Optional[_Iterable[int]] = ..., dead_letter_queue: _Optional[bytes] = ..., discard_dead_letters: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
+
+class TransactionAttempt(_message.Message):
+    __slots__ = ("number", "results")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    results: _containers.RepeatedCompositeFieldContainer[GetResponse]
+    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[GetResponse, _Mapping]]] = ...) -> None: ...
+
+class TransactionCommitted(_message.Message):
+    __slots__ = ("revision",)
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    def __init__(self, revision: _Optional[int] = ...) -> None: ...
+
+class TransactionRequest(_message.Message):
+    __slots__ = ("begin", "get_many", "range", "count", "flush", "commit", "rollback", "mutations", "messages", "holding")
+    BEGIN_FIELD_NUMBER: _ClassVar[int]
+    GET_MANY_FIELD_NUMBER: _ClassVar[int]
+    RANGE_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    FLUSH_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_FIELD_NUMBER: _ClassVar[int]
+    ROLLBACK_FIELD_NUMBER: _ClassVar[int]
+    MUTATIONS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    HOLDING_FIELD_NUMBER: _ClassVar[int]
+    begin: BeginTransaction
+    get_many: GetManyRequest
+    range: RangeRequest
+    count: CountRequest
+    flush: bool
+    commit: bool
+    rollback: bool
+    mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
+    messages: _containers.RepeatedCompositeFieldContainer[NewMessage]
+    holding: _containers.RepeatedCompositeFieldContainer[HeldLock]
+    def __init__(self, begin: _Optional[_Union[BeginTransaction, _Mapping]] = ..., get_many: _Optional[_Union[GetManyRequest, _Mapping]] = ..., range: _Optional[_Union[RangeRequest, _Mapping]] = ..., count: _Optional[_Union[CountRequest, _Mapping]] = ..., flush: _Optional[bool] = ..., commit: _Optional[bool] = ..., rollback: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., messages: _Optional[_Iterable[_Union[NewMessage, _Mapping]]] = ..., holding: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ...) -> None: ...
+
+class TransactionResponse(_message.Message):
+    __slots__ = ("attempt", "get_many", "range", "count", "flush", "committed", "rolled_back", "heartbeat")
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    GET_MANY_FIELD_NUMBER: _ClassVar[int]
+    RANGE_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    FLUSH_FIELD_NUMBER: _ClassVar[int]
+    COMMITTED_FIELD_NUMBER: _ClassVar[int]
+    ROLLED_BACK_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    attempt: TransactionAttempt
+    get_many: GetManyResponse
+    range: RangeResponse
+    count: CountResponse
+    flush: bool
+    committed: TransactionCommitted
+    rolled_back: bool
+    heartbeat: bool
+    def __init__(self, attempt: _Optional[_Union[TransactionAttempt, _Mapping]] = ..., get_many: _Optional[_Union[GetManyResponse, _Mapping]] = ..., range: _Optional[_Union[RangeResponse, _Mapping]] = ..., count: _Optional[_Union[CountResponse, _Mapping]] = ..., flush: _Optional[bool] = ..., committed: _Optional[_Union[TransactionCommitted, _Mapping]] = ..., rolled_back: _Optional[bool] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
+
+class WatchLockRequest(_message.Message):
+    __slots__ = ("keyspace", "name", "heartbeat_ms")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    name: bytes
+    heartbeat_ms: int
+    def __init__(self, keyspace: _Optional[str] = ..., name: _Optional[bytes] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
+
+class WatchLockResponse(_message.Message):
+    __slots__ = ("holder", "heartbeat")
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    holder: LockHolder
+    heartbeat: bool
+    def __init__(self, holder: _Optional[_Union[LockHolder, _Mapping]] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
     __slots__ = ("keyspace", "keys", "range", "since_revision", "reserved_keys", "heartbeat_ms")

@@ -214,7 +214,7 @@ export interface Mutation {
   tag: number;
   /** The TTL in milliseconds. With 0, put and touch remove the expiry, and increment keeps it. */
   ttlMs: number;
-  /** For increment: the TTL applies only if the counter is created. */
+  /** For increment, and for put in a transaction: the TTL applies only if the entry is created. */
   keepExpiry: boolean;
 }
 
@@ -382,6 +382,394 @@ export interface LockResponse {
    */
   validForMs: number;
   /** True in a heartbeat, which has no token. None follows the response to `acquire`. */
+  heartbeat: boolean;
+}
+
+/** GetManyRequest reads up to 10,000 keys, which may repeat. See GetRequest for the other fields. */
+export interface GetManyRequest {
+  keyspace: string;
+  keys: Uint8Array[];
+  consistency: Consistency;
+  maxStalenessMs?: number | undefined;
+}
+
+/**
+ * GetManyResponse has the results of the first keys of the request, in their order. It has at most 3 MiB unless
+ * its only entry is larger, so it may have fewer results than the request has keys, but it has at least one if
+ * there is a key. Request the remaining keys again.
+ */
+export interface GetManyResponse {
+  results: GetResponse[];
+}
+
+/** CountRequest counts a range. See RangeRequest for the fields. */
+export interface CountRequest {
+  keyspace: string;
+  range: KeyRange | undefined;
+  consistency: Consistency;
+  maxStalenessMs?: number | undefined;
+  reservedKeys: boolean;
+}
+
+/** CountResponse has the number of entries. */
+export interface CountResponse {
+  count: number;
+}
+
+/**
+ * DeleteRangeRequest removes the entries of a range, which needs a prefix or a bound. After a failure that may be
+ * applied, a part of the range may be deleted, now or later. A library should report that instead of retrying,
+ * because the failed attempt could delete entries that were written after the retry had returned.
+ */
+export interface DeleteRangeRequest {
+  keyspace: string;
+  range: KeyRange | undefined;
+  reservedKeys: boolean;
+}
+
+/** DeleteRangeResponse is empty, because the stores do not count what they delete. */
+export interface DeleteRangeResponse {}
+
+/**
+ * TransactionRequest is a message of a transaction's stream. The store keeps the read set and the buffered writes,
+ * validates, commits, and queues for contended keys. The caller runs its function once for each `attempt`:
+ *
+ *     begin                            ->  attempt
+ *     get_many, range, count or flush  ->  the response of the same name    (any number of times)
+ *     commit                           ->  committed
+ *     rollback                         ->  rolled_back
+ *
+ * Each request has exactly one response, apart from heartbeats. Send the next request only after it. The response
+ * to any request can be `attempt` instead, which means that the earlier attempt had a conflict: discard its reads,
+ * writes and result, and run the function again. After `committed` or `rolled_back`, close the sending side. The
+ * store then ends the stream with OK. Cancelling the stream, or closing it before `commit`, writes nothing.
+ *
+ * Reads see the transaction's own writes, whose revision is 0. The reads of an attempt that will be retried may be
+ * inconsistent. So send `rollback` if the function fails, and report its error only after `rolled_back`. A
+ * transaction that writes nothing must also commit, because that validates its reads.
+ *
+ * Any error ends the stream, and the transaction with it:
+ *   - If no `commit` awaits its response, or the attempt has no mutations and no messages, or the ErrorInfo has
+ *     `may_be_applied: false`, nothing was written. If the error is retryable or has no ErrorInfo, begin again at
+ *     another store.
+ *   - Otherwise the outcome is unknown. Call ResolveTransaction at any store. If the transaction has not
+ *     committed, begin again with a new transaction_id. If no store responds in time, report UNDETERMINED.
+ *   - FAILED_PRECONDITION with the metadata `reason: LOCK_NOT_HELD` means that a lock in `holding` was lost.
+ *   - DEADLINE_EXCEEDED with the metadata `reason: CALLBACK_TIMEOUT` means that the store was waiting for a request
+ *     when the timeout expired.
+ */
+export interface TransactionRequest {
+  request:
+    | { $case: 'begin'; value: BeginTransaction } //
+    /**
+     * In the three reads, `keyspace` and `reserved_keys` are ignored, and `consistency` and `max_staleness_ms`
+     * must not be set.
+     */
+    | { $case: 'getMany'; value: GetManyRequest } //
+    /**
+     * The transaction conflicts with any write to the part of the range that the page covers, so set `limit` to
+     * what is needed. A full page has a next_page_token even if the next one is empty. An attempt can read 4,096
+     * pages and counts.
+     */
+    | { $case: 'range'; value: RangeRequest } //
+    /** The transaction conflicts only with writes that change the count. */
+    | { $case: 'count'; value: CountRequest } //
+    /** Only buffers the writes of this request. It must be true, as must the next two. */
+    | { $case: 'flush'; value: boolean }
+    | { $case: 'commit'; value: boolean }
+    | { $case: 'rollback'; value: boolean }
+    | undefined;
+  /**
+   * The writes that the function has made since the previous request. The store buffers them, in order, before it
+   * serves `request`. A key may be changed repeatedly. An increment does not read its counter, so it causes no
+   * conflict. `begin` must have none, and `rollback` ignores them.
+   *
+   * A request can have 1,000 of these three together, and should have at most a few MiB unless its only write is
+   * larger. Send more with `flush`.
+   */
+  mutations: Mutation[];
+  messages: NewMessage[];
+  /** The transaction commits only if these locks are still held. */
+  holding: HeldLock[];
+}
+
+/** BeginTransaction is the first request of a transaction. */
+export interface BeginTransaction {
+  keyspace: string;
+  /**
+   * The time for all attempts. Afterwards, the store ends the stream and holds nothing for the caller. The default
+   * is the deadline of the call, or 10,000 without one. A time above 30 minutes is lowered to that. Leave a margin
+   * before the caller's own deadline, so that the store's error arrives in time.
+   */
+  timeoutMs: number;
+  /**
+   * A unique text of up to 256 bytes, such as a UUID, for ResolveTransaction. Use a new one for each stream. A
+   * commit that writes then also stores a record for an hour, which usually needs a two-phase commit. If it is
+   * empty, the outcome of a commit whose response is lost stays unknown.
+   */
+  transactionId: string;
+  /**
+   * Up to 64 keys that the transaction will read and write. It queues for them before its first attempt, and each
+   * attempt reads them. A read-modify-write then needs only `begin` and `commit`.
+   */
+  keys: Uint8Array[];
+  /** If true, mutations and messages are rejected. */
+  readOnly: boolean;
+  reservedKeys: boolean;
+  /** If not 0, the interval of heartbeats in milliseconds. See Gateway. */
+  heartbeatMs: number;
+}
+
+/** TransactionResponse is the response to a TransactionRequest, or a heartbeat. */
+export interface TransactionResponse {
+  response:
+    | { $case: 'attempt'; value: TransactionAttempt }
+    | { $case: 'getMany'; value: GetManyResponse }
+    | { $case: 'range'; value: RangeResponse }
+    | { $case: 'count'; value: CountResponse }
+    | { $case: 'flush'; value: boolean }
+    | { $case: 'committed'; value: TransactionCommitted } //
+    /** The reads were consistent, so the function's error is genuine. Nothing was written. */
+    | { $case: 'rolledBack'; value: boolean }
+    | undefined;
+  /** True in a heartbeat, which has no `response`. */
+  heartbeat: boolean;
+}
+
+/** TransactionAttempt tells the caller to run its function from the start. */
+export interface TransactionAttempt {
+  /** It counts the attempts of this stream from 1. */
+  number: number;
+  /** The results of the first `keys` of BeginTransaction, as in GetManyResponse. */
+  results: GetResponse[];
+}
+
+/** TransactionCommitted says that the writes are synced on a majority. */
+export interface TransactionCommitted {
+  /** The revision of all writes, or 0 if there were none. */
+  revision: number;
+}
+
+/** ResolveTransactionRequest names a transaction of the same user. It must arrive within an hour of `begin`. */
+export interface ResolveTransactionRequest {
+  keyspace: string;
+  transactionId: string;
+}
+
+/** ResolveTransactionResponse is final: a transaction that has not committed can no longer commit. */
+export interface ResolveTransactionResponse {
+  committed: boolean;
+  /** The revision of the writes, if the transaction has committed. */
+  revision: number;
+}
+
+/** NewMessage is a message to add to a queue. */
+export interface NewMessage {
+  /**
+   * The name of the queue, encoded like a key: the UTF-8 of a string, or a tuple. A string is the same name as the
+   * tuple with that one part. Queues have their own namespace, and are those of `kv.queue()`.
+   */
+  queue: Uint8Array;
+  /** Up to 1 MiB. See Entry for the tag. */
+  value: Uint8Array;
+  tag: number;
+  /** The time before the message can be delivered. */
+  delayMs: number;
+}
+
+/** EnqueueRequest adds 1 to 1,000 messages. See WriteRequest for the idempotency key. */
+export interface EnqueueRequest {
+  keyspace: string;
+  messages: NewMessage[];
+  idempotencyKey: string;
+}
+
+/** EnqueueResponse has the id of each message. */
+export interface EnqueueResponse {
+  ids: string[];
+}
+
+/**
+ * ConsumeRequest is a message of a consumer's stream. The first one is `start`, and its response is `started`.
+ * The store then claims messages and sends a `delivery` for each, with up to `concurrency` of them unsettled. The
+ * caller settles every delivery with `ack` or `fail`, in any order, also after it has expired. These requests have
+ * no response.
+ *
+ * The store keeps a delivered message hidden from other consumers while the stream is open. Send `confirm` at least
+ * four times per visibility timeout. If no request arrives for a whole visibility timeout, the store ends the stream
+ * with the retryable error DEADLINE_EXCEEDED and the metadata `reason: CONSUMER_SILENT`.
+ *
+ * If the stream fails or is cancelled, its unsettled messages are delivered again after their visibility timeout,
+ * and that counts as a failed attempt. Cancel their handlers. After a retryable error or one without an ErrorInfo,
+ * start again at another store. A delivery cannot be settled on another stream.
+ */
+export interface ConsumeRequest {
+  request:
+    | { $case: 'start'; value: StartConsumer } //
+    /** The delivery_id of a message that was handled. The store deletes the message. */
+    | { $case: 'ack'; value: number }
+    | { $case: 'fail'; value: FailDelivery } //
+    /** Shows that the caller is alive. It must be true. */
+    | { $case: 'confirm'; value: boolean } //
+    /**
+     * Stops claiming messages. Deliveries that are on their way still arrive, and must be settled. The store ends the
+     * stream with OK once it has recorded all outcomes. It must be true.
+     */
+    | { $case: 'stop'; value: boolean }
+    | undefined;
+}
+
+/** StartConsumer has the settings of a consumer. See docs/queues.md. */
+export interface StartConsumer {
+  keyspace: string;
+  /** See NewMessage. */
+  queue: Uint8Array;
+  /** The number of unsettled deliveries, up to 10,000. The default is 1. */
+  concurrency: number;
+  /** How long a message stays hidden after its stream has ended. The default is 30,000, and the minimum is 1,000. */
+  visibilityTimeoutMs: number;
+  /** If true, a delivery expires after one visibility timeout, even if the stream is open. */
+  noRenew: boolean;
+  /** The number of attempts before a message becomes a dead letter. The default is 10. */
+  maxAttempts: number;
+  /** The delay after each failed attempt. The last one repeats. By default, it doubles from 1 second to 5 minutes. */
+  backoffMs: number[];
+  /**
+   * The queue that receives a message after its last attempt. The default is the tuple of the parts of `queue`,
+   * followed by "dead".
+   */
+  deadLetterQueue: Uint8Array;
+  /** If true, a message is deleted after its last attempt. dead_letter_queue must be empty. */
+  discardDeadLetters: boolean;
+  /** If not 0, the interval of heartbeats in milliseconds. See Gateway. */
+  heartbeatMs: number;
+}
+
+/** FailDelivery makes an attempt fail. The message is delivered again after its backoff, or becomes a dead letter. */
+export interface FailDelivery {
+  deliveryId: number;
+  /** Its first 1,000 characters become the `last_error` of the message. */
+  error: string;
+}
+
+/** ConsumeResponse is an event of a consumer, or a heartbeat. */
+export interface ConsumeResponse {
+  response:
+    | { $case: 'started'; value: boolean }
+    | { $case: 'delivery'; value: Delivery } //
+    /** The delivery_id of a message that another consumer may now receive. Cancel its handler, and still settle it. */
+    | { $case: 'expired'; value: number } //
+    /** A failure of the cluster that the store is retrying, as text for a log. */
+    | { $case: 'warning'; value: string }
+    | undefined;
+  /** True in a heartbeat, which has no `response`. */
+  heartbeat: boolean;
+}
+
+/** Delivery is one attempt to handle a message. */
+export interface Delivery {
+  /** It counts the deliveries of this stream from 1. */
+  deliveryId: number;
+  /** The id of the message, which is the same in every delivery. */
+  id: string;
+  value: Uint8Array;
+  tag: number;
+  /** It counts the attempts of the message from 1. */
+  attempt: number;
+  /** In milliseconds since the Unix epoch. */
+  enqueuedAtMs: number;
+  /** The error of the last failed attempt, or empty. A dead letter keeps it. */
+  lastError: string;
+}
+
+/** CountMessagesRequest names a queue. See NewMessage. */
+export interface CountMessagesRequest {
+  keyspace: string;
+  queue: Uint8Array;
+}
+
+/** CountMessagesResponse has the number of messages. */
+export interface CountMessagesResponse {
+  count: number;
+}
+
+/** LeasedEntry is an entry of a lease. It belongs to the lease for as long as it has this revision. */
+export interface LeasedEntry {
+  key: Uint8Array;
+  revision: number;
+}
+
+/**
+ * RenewLeaseRequest renews a lease. A lease is a set of entries with a TTL that their writer keeps renewing, so
+ * they expire soon after it dies. The stores keep no other state, and any store serves any renewal.
+ *
+ *   - To add an entry, write it in any way with the lease's TTL, and remember its key and the revision of the write.
+ *   - Renew all entries four times per TTL. Give one store at most a quarter of the TTL before trying another.
+ *   - An entry is safe for three quarters of the TTL from when its write was sent, and for `valid_for_ms` from when
+ *     a successful renewal was sent. If any entry is no longer safe, the lease is lost: stop the work that depends
+ *     on it, and stop renewing.
+ */
+export interface RenewLeaseRequest {
+  keyspace: string;
+  /** From 1,000 to one day. */
+  ttlMs: number;
+  /** Up to 10,000. */
+  entries: LeasedEntry[];
+}
+
+/** RenewLeaseResponse says that every entry was renewed, or is no longer part of the lease. */
+export interface RenewLeaseResponse {
+  validForMs: number;
+  /**
+   * The indexes of the entries that were deleted, were replaced or have expired. Forget them, unless the caller has
+   * written them again meanwhile. The lease continues.
+   */
+  dropped: number[];
+}
+
+/** ReleaseLeaseRequest deletes those of up to 10,000 entries that still have their revisions. */
+export interface ReleaseLeaseRequest {
+  keyspace: string;
+  entries: LeasedEntry[];
+}
+
+/** ReleaseLeaseResponse is empty. */
+export interface ReleaseLeaseResponse {}
+
+/** LockHolder describes the holder of a lock. */
+export interface LockHolder {
+  /** The fencing token. */
+  token: number;
+  /** The value that the holder has set, as JSON text, or empty. */
+  valueJson: string;
+}
+
+/** GetLockRequest names a lock. See AcquireLock. */
+export interface GetLockRequest {
+  keyspace: string;
+  name: Uint8Array;
+}
+
+/** GetLockResponse has the holder, unless the lock is free. The read is linearizable. */
+export interface GetLockResponse {
+  holder: LockHolder | undefined;
+}
+
+/** WatchLockRequest names a lock. See AcquireLock. */
+export interface WatchLockRequest {
+  keyspace: string;
+  name: Uint8Array;
+  /** If not 0, the interval of heartbeats in milliseconds. See Gateway. */
+  heartbeatMs: number;
+}
+
+/**
+ * WatchLockResponse has the holder, unless the lock is free. Each stream begins with the current state, so after
+ * moving to another store, skip a response whose token is that of the last one.
+ */
+export interface WatchLockResponse {
+  holder: LockHolder | undefined;
+  /** True in a heartbeat, which says nothing about the lock. */
   heartbeat: boolean;
 }
 
@@ -2996,6 +3384,2867 @@ export const LockResponse: MessageFns<LockResponse> = {
   },
 };
 
+function createBaseGetManyRequest(): GetManyRequest {
+  return { keyspace: '', keys: [], consistency: 0, maxStalenessMs: undefined };
+}
+
+export const GetManyRequest: MessageFns<GetManyRequest> = {
+  encode(message: GetManyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    for (const v of message.keys) {
+      writer.uint32(18).bytes(v!);
+    }
+    if (message.consistency !== 0) {
+      writer.uint32(24).int32(message.consistency);
+    }
+    if (message.maxStalenessMs !== undefined) {
+      writer.uint32(32).uint32(message.maxStalenessMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetManyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetManyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.consistency = reader.int32() as any;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.maxStalenessMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetManyRequest>): GetManyRequest {
+    return GetManyRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetManyRequest>): GetManyRequest {
+    const message = createBaseGetManyRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.keys = object.keys?.map((e) => e) || [];
+    message.consistency = object.consistency ?? 0;
+    message.maxStalenessMs = object.maxStalenessMs ?? undefined;
+    return message;
+  },
+};
+
+function createBaseGetManyResponse(): GetManyResponse {
+  return { results: [] };
+}
+
+export const GetManyResponse: MessageFns<GetManyResponse> = {
+  encode(message: GetManyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.results) {
+      GetResponse.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetManyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetManyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.results.push(GetResponse.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetManyResponse>): GetManyResponse {
+    return GetManyResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetManyResponse>): GetManyResponse {
+    const message = createBaseGetManyResponse();
+    message.results = object.results?.map((e) => GetResponse.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseCountRequest(): CountRequest {
+  return { keyspace: '', range: undefined, consistency: 0, maxStalenessMs: undefined, reservedKeys: false };
+}
+
+export const CountRequest: MessageFns<CountRequest> = {
+  encode(message: CountRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.range !== undefined) {
+      KeyRange.encode(message.range, writer.uint32(18).fork()).join();
+    }
+    if (message.consistency !== 0) {
+      writer.uint32(24).int32(message.consistency);
+    }
+    if (message.maxStalenessMs !== undefined) {
+      writer.uint32(32).uint32(message.maxStalenessMs);
+    }
+    if (message.reservedKeys !== false) {
+      writer.uint32(40).bool(message.reservedKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.range = KeyRange.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.consistency = reader.int32() as any;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.maxStalenessMs = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.reservedKeys = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CountRequest>): CountRequest {
+    return CountRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CountRequest>): CountRequest {
+    const message = createBaseCountRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.range =
+      object.range !== undefined && object.range !== null ? KeyRange.fromPartial(object.range) : undefined;
+    message.consistency = object.consistency ?? 0;
+    message.maxStalenessMs = object.maxStalenessMs ?? undefined;
+    message.reservedKeys = object.reservedKeys ?? false;
+    return message;
+  },
+};
+
+function createBaseCountResponse(): CountResponse {
+  return { count: 0 };
+}
+
+export const CountResponse: MessageFns<CountResponse> = {
+  encode(message: CountResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint64(message.count);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CountResponse>): CountResponse {
+    return CountResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CountResponse>): CountResponse {
+    const message = createBaseCountResponse();
+    message.count = object.count ?? 0;
+    return message;
+  },
+};
+
+function createBaseDeleteRangeRequest(): DeleteRangeRequest {
+  return { keyspace: '', range: undefined, reservedKeys: false };
+}
+
+export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
+  encode(message: DeleteRangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.range !== undefined) {
+      KeyRange.encode(message.range, writer.uint32(18).fork()).join();
+    }
+    if (message.reservedKeys !== false) {
+      writer.uint32(24).bool(message.reservedKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteRangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteRangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.range = KeyRange.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.reservedKeys = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
+    return DeleteRangeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
+    const message = createBaseDeleteRangeRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.range =
+      object.range !== undefined && object.range !== null ? KeyRange.fromPartial(object.range) : undefined;
+    message.reservedKeys = object.reservedKeys ?? false;
+    return message;
+  },
+};
+
+function createBaseDeleteRangeResponse(): DeleteRangeResponse {
+  return {};
+}
+
+export const DeleteRangeResponse: MessageFns<DeleteRangeResponse> = {
+  encode(_: DeleteRangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteRangeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteRangeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeleteRangeResponse>): DeleteRangeResponse {
+    return DeleteRangeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<DeleteRangeResponse>): DeleteRangeResponse {
+    const message = createBaseDeleteRangeResponse();
+    return message;
+  },
+};
+
+function createBaseTransactionRequest(): TransactionRequest {
+  return { request: undefined, mutations: [], messages: [], holding: [] };
+}
+
+export const TransactionRequest: MessageFns<TransactionRequest> = {
+  encode(message: TransactionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.request?.$case) {
+      case 'begin':
+        BeginTransaction.encode(message.request.value, writer.uint32(10).fork()).join();
+        break;
+      case 'getMany':
+        GetManyRequest.encode(message.request.value, writer.uint32(18).fork()).join();
+        break;
+      case 'range':
+        RangeRequest.encode(message.request.value, writer.uint32(26).fork()).join();
+        break;
+      case 'count':
+        CountRequest.encode(message.request.value, writer.uint32(34).fork()).join();
+        break;
+      case 'flush':
+        writer.uint32(40).bool(message.request.value);
+        break;
+      case 'commit':
+        writer.uint32(48).bool(message.request.value);
+        break;
+      case 'rollback':
+        writer.uint32(56).bool(message.request.value);
+        break;
+    }
+    for (const v of message.mutations) {
+      Mutation.encode(v!, writer.uint32(66).fork()).join();
+    }
+    for (const v of message.messages) {
+      NewMessage.encode(v!, writer.uint32(74).fork()).join();
+    }
+    for (const v of message.holding) {
+      HeldLock.encode(v!, writer.uint32(82).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactionRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactionRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.request = { $case: 'begin', value: BeginTransaction.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.request = { $case: 'getMany', value: GetManyRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.request = { $case: 'range', value: RangeRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.request = { $case: 'count', value: CountRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.request = { $case: 'flush', value: reader.bool() };
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.request = { $case: 'commit', value: reader.bool() };
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.request = { $case: 'rollback', value: reader.bool() };
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.mutations.push(Mutation.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.messages.push(NewMessage.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.holding.push(HeldLock.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TransactionRequest>): TransactionRequest {
+    return TransactionRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactionRequest>): TransactionRequest {
+    const message = createBaseTransactionRequest();
+    switch (object.request?.$case) {
+      case 'begin': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'begin', value: BeginTransaction.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case 'getMany': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'getMany', value: GetManyRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case 'range': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'range', value: RangeRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case 'count': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'count', value: CountRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case 'flush': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'flush', value: object.request.value };
+        }
+        break;
+      }
+      case 'commit': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'commit', value: object.request.value };
+        }
+        break;
+      }
+      case 'rollback': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'rollback', value: object.request.value };
+        }
+        break;
+      }
+    }
+    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
+    message.messages = object.messages?.map((e) => NewMessage.fromPartial(e)) || [];
+    message.holding = object.holding?.map((e) => HeldLock.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseBeginTransaction(): BeginTransaction {
+  return {
+    keyspace: '',
+    timeoutMs: 0,
+    transactionId: '',
+    keys: [],
+    readOnly: false,
+    reservedKeys: false,
+    heartbeatMs: 0,
+  };
+}
+
+export const BeginTransaction: MessageFns<BeginTransaction> = {
+  encode(message: BeginTransaction, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.timeoutMs !== 0) {
+      writer.uint32(16).uint32(message.timeoutMs);
+    }
+    if (message.transactionId !== '') {
+      writer.uint32(26).string(message.transactionId);
+    }
+    for (const v of message.keys) {
+      writer.uint32(34).bytes(v!);
+    }
+    if (message.readOnly !== false) {
+      writer.uint32(40).bool(message.readOnly);
+    }
+    if (message.reservedKeys !== false) {
+      writer.uint32(48).bool(message.reservedKeys);
+    }
+    if (message.heartbeatMs !== 0) {
+      writer.uint32(56).uint32(message.heartbeatMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BeginTransaction {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBeginTransaction();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.transactionId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.readOnly = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reservedKeys = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.heartbeatMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BeginTransaction>): BeginTransaction {
+    return BeginTransaction.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BeginTransaction>): BeginTransaction {
+    const message = createBaseBeginTransaction();
+    message.keyspace = object.keyspace ?? '';
+    message.timeoutMs = object.timeoutMs ?? 0;
+    message.transactionId = object.transactionId ?? '';
+    message.keys = object.keys?.map((e) => e) || [];
+    message.readOnly = object.readOnly ?? false;
+    message.reservedKeys = object.reservedKeys ?? false;
+    message.heartbeatMs = object.heartbeatMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseTransactionResponse(): TransactionResponse {
+  return { response: undefined, heartbeat: false };
+}
+
+export const TransactionResponse: MessageFns<TransactionResponse> = {
+  encode(message: TransactionResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.response?.$case) {
+      case 'attempt':
+        TransactionAttempt.encode(message.response.value, writer.uint32(10).fork()).join();
+        break;
+      case 'getMany':
+        GetManyResponse.encode(message.response.value, writer.uint32(18).fork()).join();
+        break;
+      case 'range':
+        RangeResponse.encode(message.response.value, writer.uint32(26).fork()).join();
+        break;
+      case 'count':
+        CountResponse.encode(message.response.value, writer.uint32(34).fork()).join();
+        break;
+      case 'flush':
+        writer.uint32(40).bool(message.response.value);
+        break;
+      case 'committed':
+        TransactionCommitted.encode(message.response.value, writer.uint32(50).fork()).join();
+        break;
+      case 'rolledBack':
+        writer.uint32(56).bool(message.response.value);
+        break;
+    }
+    if (message.heartbeat !== false) {
+      writer.uint32(64).bool(message.heartbeat);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactionResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactionResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.response = { $case: 'attempt', value: TransactionAttempt.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.response = { $case: 'getMany', value: GetManyResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.response = { $case: 'range', value: RangeResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.response = { $case: 'count', value: CountResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.response = { $case: 'flush', value: reader.bool() };
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.response = { $case: 'committed', value: TransactionCommitted.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.response = { $case: 'rolledBack', value: reader.bool() };
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.heartbeat = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TransactionResponse>): TransactionResponse {
+    return TransactionResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactionResponse>): TransactionResponse {
+    const message = createBaseTransactionResponse();
+    switch (object.response?.$case) {
+      case 'attempt': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'attempt', value: TransactionAttempt.fromPartial(object.response.value) };
+        }
+        break;
+      }
+      case 'getMany': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'getMany', value: GetManyResponse.fromPartial(object.response.value) };
+        }
+        break;
+      }
+      case 'range': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'range', value: RangeResponse.fromPartial(object.response.value) };
+        }
+        break;
+      }
+      case 'count': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'count', value: CountResponse.fromPartial(object.response.value) };
+        }
+        break;
+      }
+      case 'flush': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'flush', value: object.response.value };
+        }
+        break;
+      }
+      case 'committed': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'committed', value: TransactionCommitted.fromPartial(object.response.value) };
+        }
+        break;
+      }
+      case 'rolledBack': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'rolledBack', value: object.response.value };
+        }
+        break;
+      }
+    }
+    message.heartbeat = object.heartbeat ?? false;
+    return message;
+  },
+};
+
+function createBaseTransactionAttempt(): TransactionAttempt {
+  return { number: 0, results: [] };
+}
+
+export const TransactionAttempt: MessageFns<TransactionAttempt> = {
+  encode(message: TransactionAttempt, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.number !== 0) {
+      writer.uint32(8).uint32(message.number);
+    }
+    for (const v of message.results) {
+      GetResponse.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactionAttempt {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactionAttempt();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.number = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.results.push(GetResponse.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TransactionAttempt>): TransactionAttempt {
+    return TransactionAttempt.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactionAttempt>): TransactionAttempt {
+    const message = createBaseTransactionAttempt();
+    message.number = object.number ?? 0;
+    message.results = object.results?.map((e) => GetResponse.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTransactionCommitted(): TransactionCommitted {
+  return { revision: 0 };
+}
+
+export const TransactionCommitted: MessageFns<TransactionCommitted> = {
+  encode(message: TransactionCommitted, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revision !== 0) {
+      writer.uint32(8).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactionCommitted {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactionCommitted();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TransactionCommitted>): TransactionCommitted {
+    return TransactionCommitted.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactionCommitted>): TransactionCommitted {
+    const message = createBaseTransactionCommitted();
+    message.revision = object.revision ?? 0;
+    return message;
+  },
+};
+
+function createBaseResolveTransactionRequest(): ResolveTransactionRequest {
+  return { keyspace: '', transactionId: '' };
+}
+
+export const ResolveTransactionRequest: MessageFns<ResolveTransactionRequest> = {
+  encode(message: ResolveTransactionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.transactionId !== '') {
+      writer.uint32(18).string(message.transactionId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ResolveTransactionRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseResolveTransactionRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.transactionId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ResolveTransactionRequest>): ResolveTransactionRequest {
+    return ResolveTransactionRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ResolveTransactionRequest>): ResolveTransactionRequest {
+    const message = createBaseResolveTransactionRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.transactionId = object.transactionId ?? '';
+    return message;
+  },
+};
+
+function createBaseResolveTransactionResponse(): ResolveTransactionResponse {
+  return { committed: false, revision: 0 };
+}
+
+export const ResolveTransactionResponse: MessageFns<ResolveTransactionResponse> = {
+  encode(message: ResolveTransactionResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.committed !== false) {
+      writer.uint32(8).bool(message.committed);
+    }
+    if (message.revision !== 0) {
+      writer.uint32(16).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ResolveTransactionResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseResolveTransactionResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.committed = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ResolveTransactionResponse>): ResolveTransactionResponse {
+    return ResolveTransactionResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ResolveTransactionResponse>): ResolveTransactionResponse {
+    const message = createBaseResolveTransactionResponse();
+    message.committed = object.committed ?? false;
+    message.revision = object.revision ?? 0;
+    return message;
+  },
+};
+
+function createBaseNewMessage(): NewMessage {
+  return { queue: new Uint8Array(0), value: new Uint8Array(0), tag: 0, delayMs: 0 };
+}
+
+export const NewMessage: MessageFns<NewMessage> = {
+  encode(message: NewMessage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue.length !== 0) {
+      writer.uint32(10).bytes(message.queue);
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(18).bytes(message.value);
+    }
+    if (message.tag !== 0) {
+      writer.uint32(24).uint32(message.tag);
+    }
+    if (message.delayMs !== 0) {
+      writer.uint32(32).uint64(message.delayMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewMessage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewMessage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.tag = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.delayMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewMessage>): NewMessage {
+    return NewMessage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewMessage>): NewMessage {
+    const message = createBaseNewMessage();
+    message.queue = object.queue ?? new Uint8Array(0);
+    message.value = object.value ?? new Uint8Array(0);
+    message.tag = object.tag ?? 0;
+    message.delayMs = object.delayMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseEnqueueRequest(): EnqueueRequest {
+  return { keyspace: '', messages: [], idempotencyKey: '' };
+}
+
+export const EnqueueRequest: MessageFns<EnqueueRequest> = {
+  encode(message: EnqueueRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    for (const v of message.messages) {
+      NewMessage.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.idempotencyKey !== '') {
+      writer.uint32(26).string(message.idempotencyKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EnqueueRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEnqueueRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.messages.push(NewMessage.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.idempotencyKey = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EnqueueRequest>): EnqueueRequest {
+    return EnqueueRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EnqueueRequest>): EnqueueRequest {
+    const message = createBaseEnqueueRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.messages = object.messages?.map((e) => NewMessage.fromPartial(e)) || [];
+    message.idempotencyKey = object.idempotencyKey ?? '';
+    return message;
+  },
+};
+
+function createBaseEnqueueResponse(): EnqueueResponse {
+  return { ids: [] };
+}
+
+export const EnqueueResponse: MessageFns<EnqueueResponse> = {
+  encode(message: EnqueueResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.ids) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EnqueueResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEnqueueResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ids.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EnqueueResponse>): EnqueueResponse {
+    return EnqueueResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EnqueueResponse>): EnqueueResponse {
+    const message = createBaseEnqueueResponse();
+    message.ids = object.ids?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseConsumeRequest(): ConsumeRequest {
+  return { request: undefined };
+}
+
+export const ConsumeRequest: MessageFns<ConsumeRequest> = {
+  encode(message: ConsumeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.request?.$case) {
+      case 'start':
+        StartConsumer.encode(message.request.value, writer.uint32(10).fork()).join();
+        break;
+      case 'ack':
+        writer.uint32(16).uint64(message.request.value);
+        break;
+      case 'fail':
+        FailDelivery.encode(message.request.value, writer.uint32(26).fork()).join();
+        break;
+      case 'confirm':
+        writer.uint32(32).bool(message.request.value);
+        break;
+      case 'stop':
+        writer.uint32(40).bool(message.request.value);
+        break;
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConsumeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConsumeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.request = { $case: 'start', value: StartConsumer.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.request = { $case: 'ack', value: longToNumber(reader.uint64()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.request = { $case: 'fail', value: FailDelivery.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.request = { $case: 'confirm', value: reader.bool() };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.request = { $case: 'stop', value: reader.bool() };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ConsumeRequest>): ConsumeRequest {
+    return ConsumeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ConsumeRequest>): ConsumeRequest {
+    const message = createBaseConsumeRequest();
+    switch (object.request?.$case) {
+      case 'start': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'start', value: StartConsumer.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case 'ack': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'ack', value: object.request.value };
+        }
+        break;
+      }
+      case 'fail': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'fail', value: FailDelivery.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case 'confirm': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'confirm', value: object.request.value };
+        }
+        break;
+      }
+      case 'stop': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'stop', value: object.request.value };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBaseStartConsumer(): StartConsumer {
+  return {
+    keyspace: '',
+    queue: new Uint8Array(0),
+    concurrency: 0,
+    visibilityTimeoutMs: 0,
+    noRenew: false,
+    maxAttempts: 0,
+    backoffMs: [],
+    deadLetterQueue: new Uint8Array(0),
+    discardDeadLetters: false,
+    heartbeatMs: 0,
+  };
+}
+
+export const StartConsumer: MessageFns<StartConsumer> = {
+  encode(message: StartConsumer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.queue.length !== 0) {
+      writer.uint32(18).bytes(message.queue);
+    }
+    if (message.concurrency !== 0) {
+      writer.uint32(24).uint32(message.concurrency);
+    }
+    if (message.visibilityTimeoutMs !== 0) {
+      writer.uint32(32).uint32(message.visibilityTimeoutMs);
+    }
+    if (message.noRenew !== false) {
+      writer.uint32(40).bool(message.noRenew);
+    }
+    if (message.maxAttempts !== 0) {
+      writer.uint32(48).uint32(message.maxAttempts);
+    }
+    if (message.backoffMs.length !== 0) {
+      writer.uint32(58).fork();
+      for (const v of message.backoffMs) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.deadLetterQueue.length !== 0) {
+      writer.uint32(66).bytes(message.deadLetterQueue);
+    }
+    if (message.discardDeadLetters !== false) {
+      writer.uint32(72).bool(message.discardDeadLetters);
+    }
+    if (message.heartbeatMs !== 0) {
+      writer.uint32(80).uint32(message.heartbeatMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartConsumer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartConsumer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.queue = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.concurrency = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.visibilityTimeoutMs = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.noRenew = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.maxAttempts = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag === 56) {
+              message.backoffMs.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 58) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.backoffMs.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.deadLetterQueue = reader.bytes();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.discardDeadLetters = reader.bool();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.heartbeatMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StartConsumer>): StartConsumer {
+    return StartConsumer.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StartConsumer>): StartConsumer {
+    const message = createBaseStartConsumer();
+    message.keyspace = object.keyspace ?? '';
+    message.queue = object.queue ?? new Uint8Array(0);
+    message.concurrency = object.concurrency ?? 0;
+    message.visibilityTimeoutMs = object.visibilityTimeoutMs ?? 0;
+    message.noRenew = object.noRenew ?? false;
+    message.maxAttempts = object.maxAttempts ?? 0;
+    message.backoffMs = object.backoffMs?.map((e) => e) || [];
+    message.deadLetterQueue = object.deadLetterQueue ?? new Uint8Array(0);
+    message.discardDeadLetters = object.discardDeadLetters ?? false;
+    message.heartbeatMs = object.heartbeatMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseFailDelivery(): FailDelivery {
+  return { deliveryId: 0, error: '' };
+}
+
+export const FailDelivery: MessageFns<FailDelivery> = {
+  encode(message: FailDelivery, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.deliveryId !== 0) {
+      writer.uint32(8).uint64(message.deliveryId);
+    }
+    if (message.error !== '') {
+      writer.uint32(18).string(message.error);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FailDelivery {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFailDelivery();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.deliveryId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FailDelivery>): FailDelivery {
+    return FailDelivery.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FailDelivery>): FailDelivery {
+    const message = createBaseFailDelivery();
+    message.deliveryId = object.deliveryId ?? 0;
+    message.error = object.error ?? '';
+    return message;
+  },
+};
+
+function createBaseConsumeResponse(): ConsumeResponse {
+  return { response: undefined, heartbeat: false };
+}
+
+export const ConsumeResponse: MessageFns<ConsumeResponse> = {
+  encode(message: ConsumeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.response?.$case) {
+      case 'started':
+        writer.uint32(8).bool(message.response.value);
+        break;
+      case 'delivery':
+        Delivery.encode(message.response.value, writer.uint32(18).fork()).join();
+        break;
+      case 'expired':
+        writer.uint32(24).uint64(message.response.value);
+        break;
+      case 'warning':
+        writer.uint32(34).string(message.response.value);
+        break;
+    }
+    if (message.heartbeat !== false) {
+      writer.uint32(40).bool(message.heartbeat);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConsumeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConsumeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.response = { $case: 'started', value: reader.bool() };
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.response = { $case: 'delivery', value: Delivery.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.response = { $case: 'expired', value: longToNumber(reader.uint64()) };
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.response = { $case: 'warning', value: reader.string() };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.heartbeat = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ConsumeResponse>): ConsumeResponse {
+    return ConsumeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ConsumeResponse>): ConsumeResponse {
+    const message = createBaseConsumeResponse();
+    switch (object.response?.$case) {
+      case 'started': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'started', value: object.response.value };
+        }
+        break;
+      }
+      case 'delivery': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'delivery', value: Delivery.fromPartial(object.response.value) };
+        }
+        break;
+      }
+      case 'expired': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'expired', value: object.response.value };
+        }
+        break;
+      }
+      case 'warning': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'warning', value: object.response.value };
+        }
+        break;
+      }
+    }
+    message.heartbeat = object.heartbeat ?? false;
+    return message;
+  },
+};
+
+function createBaseDelivery(): Delivery {
+  return { deliveryId: 0, id: '', value: new Uint8Array(0), tag: 0, attempt: 0, enqueuedAtMs: 0, lastError: '' };
+}
+
+export const Delivery: MessageFns<Delivery> = {
+  encode(message: Delivery, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.deliveryId !== 0) {
+      writer.uint32(8).uint64(message.deliveryId);
+    }
+    if (message.id !== '') {
+      writer.uint32(18).string(message.id);
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(26).bytes(message.value);
+    }
+    if (message.tag !== 0) {
+      writer.uint32(32).uint32(message.tag);
+    }
+    if (message.attempt !== 0) {
+      writer.uint32(40).uint32(message.attempt);
+    }
+    if (message.enqueuedAtMs !== 0) {
+      writer.uint32(48).uint64(message.enqueuedAtMs);
+    }
+    if (message.lastError !== '') {
+      writer.uint32(58).string(message.lastError);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Delivery {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDelivery();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.deliveryId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.tag = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.attempt = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.enqueuedAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.lastError = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Delivery>): Delivery {
+    return Delivery.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Delivery>): Delivery {
+    const message = createBaseDelivery();
+    message.deliveryId = object.deliveryId ?? 0;
+    message.id = object.id ?? '';
+    message.value = object.value ?? new Uint8Array(0);
+    message.tag = object.tag ?? 0;
+    message.attempt = object.attempt ?? 0;
+    message.enqueuedAtMs = object.enqueuedAtMs ?? 0;
+    message.lastError = object.lastError ?? '';
+    return message;
+  },
+};
+
+function createBaseCountMessagesRequest(): CountMessagesRequest {
+  return { keyspace: '', queue: new Uint8Array(0) };
+}
+
+export const CountMessagesRequest: MessageFns<CountMessagesRequest> = {
+  encode(message: CountMessagesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.queue.length !== 0) {
+      writer.uint32(18).bytes(message.queue);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountMessagesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountMessagesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.queue = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CountMessagesRequest>): CountMessagesRequest {
+    return CountMessagesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CountMessagesRequest>): CountMessagesRequest {
+    const message = createBaseCountMessagesRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.queue = object.queue ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseCountMessagesResponse(): CountMessagesResponse {
+  return { count: 0 };
+}
+
+export const CountMessagesResponse: MessageFns<CountMessagesResponse> = {
+  encode(message: CountMessagesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint64(message.count);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountMessagesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountMessagesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CountMessagesResponse>): CountMessagesResponse {
+    return CountMessagesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CountMessagesResponse>): CountMessagesResponse {
+    const message = createBaseCountMessagesResponse();
+    message.count = object.count ?? 0;
+    return message;
+  },
+};
+
+function createBaseLeasedEntry(): LeasedEntry {
+  return { key: new Uint8Array(0), revision: 0 };
+}
+
+export const LeasedEntry: MessageFns<LeasedEntry> = {
+  encode(message: LeasedEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.revision !== 0) {
+      writer.uint32(16).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeasedEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeasedEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LeasedEntry>): LeasedEntry {
+    return LeasedEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LeasedEntry>): LeasedEntry {
+    const message = createBaseLeasedEntry();
+    message.key = object.key ?? new Uint8Array(0);
+    message.revision = object.revision ?? 0;
+    return message;
+  },
+};
+
+function createBaseRenewLeaseRequest(): RenewLeaseRequest {
+  return { keyspace: '', ttlMs: 0, entries: [] };
+}
+
+export const RenewLeaseRequest: MessageFns<RenewLeaseRequest> = {
+  encode(message: RenewLeaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.ttlMs !== 0) {
+      writer.uint32(16).uint32(message.ttlMs);
+    }
+    for (const v of message.entries) {
+      LeasedEntry.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewLeaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewLeaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ttlMs = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.entries.push(LeasedEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewLeaseRequest>): RenewLeaseRequest {
+    return RenewLeaseRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewLeaseRequest>): RenewLeaseRequest {
+    const message = createBaseRenewLeaseRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.ttlMs = object.ttlMs ?? 0;
+    message.entries = object.entries?.map((e) => LeasedEntry.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRenewLeaseResponse(): RenewLeaseResponse {
+  return { validForMs: 0, dropped: [] };
+}
+
+export const RenewLeaseResponse: MessageFns<RenewLeaseResponse> = {
+  encode(message: RenewLeaseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.validForMs !== 0) {
+      writer.uint32(8).uint32(message.validForMs);
+    }
+    if (message.dropped.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.dropped) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewLeaseResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewLeaseResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.validForMs = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.dropped.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.dropped.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewLeaseResponse>): RenewLeaseResponse {
+    return RenewLeaseResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewLeaseResponse>): RenewLeaseResponse {
+    const message = createBaseRenewLeaseResponse();
+    message.validForMs = object.validForMs ?? 0;
+    message.dropped = object.dropped?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseReleaseLeaseRequest(): ReleaseLeaseRequest {
+  return { keyspace: '', entries: [] };
+}
+
+export const ReleaseLeaseRequest: MessageFns<ReleaseLeaseRequest> = {
+  encode(message: ReleaseLeaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    for (const v of message.entries) {
+      LeasedEntry.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseLeaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseLeaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.entries.push(LeasedEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseLeaseRequest>): ReleaseLeaseRequest {
+    return ReleaseLeaseRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleaseLeaseRequest>): ReleaseLeaseRequest {
+    const message = createBaseReleaseLeaseRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.entries = object.entries?.map((e) => LeasedEntry.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseReleaseLeaseResponse(): ReleaseLeaseResponse {
+  return {};
+}
+
+export const ReleaseLeaseResponse: MessageFns<ReleaseLeaseResponse> = {
+  encode(_: ReleaseLeaseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseLeaseResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseLeaseResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseLeaseResponse>): ReleaseLeaseResponse {
+    return ReleaseLeaseResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ReleaseLeaseResponse>): ReleaseLeaseResponse {
+    const message = createBaseReleaseLeaseResponse();
+    return message;
+  },
+};
+
+function createBaseLockHolder(): LockHolder {
+  return { token: 0, valueJson: '' };
+}
+
+export const LockHolder: MessageFns<LockHolder> = {
+  encode(message: LockHolder, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.token !== 0) {
+      writer.uint32(8).uint64(message.token);
+    }
+    if (message.valueJson !== '') {
+      writer.uint32(18).string(message.valueJson);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockHolder {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockHolder();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.token = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.valueJson = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockHolder>): LockHolder {
+    return LockHolder.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockHolder>): LockHolder {
+    const message = createBaseLockHolder();
+    message.token = object.token ?? 0;
+    message.valueJson = object.valueJson ?? '';
+    return message;
+  },
+};
+
+function createBaseGetLockRequest(): GetLockRequest {
+  return { keyspace: '', name: new Uint8Array(0) };
+}
+
+export const GetLockRequest: MessageFns<GetLockRequest> = {
+  encode(message: GetLockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.name.length !== 0) {
+      writer.uint32(18).bytes(message.name);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetLockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetLockRequest>): GetLockRequest {
+    return GetLockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetLockRequest>): GetLockRequest {
+    const message = createBaseGetLockRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.name = object.name ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseGetLockResponse(): GetLockResponse {
+  return { holder: undefined };
+}
+
+export const GetLockResponse: MessageFns<GetLockResponse> = {
+  encode(message: GetLockResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.holder !== undefined) {
+      LockHolder.encode(message.holder, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetLockResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetLockResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.holder = LockHolder.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetLockResponse>): GetLockResponse {
+    return GetLockResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetLockResponse>): GetLockResponse {
+    const message = createBaseGetLockResponse();
+    message.holder =
+      object.holder !== undefined && object.holder !== null ? LockHolder.fromPartial(object.holder) : undefined;
+    return message;
+  },
+};
+
+function createBaseWatchLockRequest(): WatchLockRequest {
+  return { keyspace: '', name: new Uint8Array(0), heartbeatMs: 0 };
+}
+
+export const WatchLockRequest: MessageFns<WatchLockRequest> = {
+  encode(message: WatchLockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== '') {
+      writer.uint32(10).string(message.keyspace);
+    }
+    if (message.name.length !== 0) {
+      writer.uint32(18).bytes(message.name);
+    }
+    if (message.heartbeatMs !== 0) {
+      writer.uint32(24).uint32(message.heartbeatMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchLockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.heartbeatMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchLockRequest>): WatchLockRequest {
+    return WatchLockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WatchLockRequest>): WatchLockRequest {
+    const message = createBaseWatchLockRequest();
+    message.keyspace = object.keyspace ?? '';
+    message.name = object.name ?? new Uint8Array(0);
+    message.heartbeatMs = object.heartbeatMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseWatchLockResponse(): WatchLockResponse {
+  return { holder: undefined, heartbeat: false };
+}
+
+export const WatchLockResponse: MessageFns<WatchLockResponse> = {
+  encode(message: WatchLockResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.holder !== undefined) {
+      LockHolder.encode(message.holder, writer.uint32(10).fork()).join();
+    }
+    if (message.heartbeat !== false) {
+      writer.uint32(16).bool(message.heartbeat);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchLockResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchLockResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.holder = LockHolder.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.heartbeat = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchLockResponse>): WatchLockResponse {
+    return WatchLockResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WatchLockResponse>): WatchLockResponse {
+    const message = createBaseWatchLockResponse();
+    message.holder =
+      object.holder !== undefined && object.holder !== null ? LockHolder.fromPartial(object.holder) : undefined;
+    message.heartbeat = object.heartbeat ?? false;
+    return message;
+  },
+};
+
 /**
  * Gateway is the key-value API for every language with gRPC. Any store serves any key of any keyspace, so a
  * caller needs no routing and can use an ordinary load balancer. See docs/grpc.md.
@@ -3131,6 +6380,130 @@ export const GatewayService = {
     responseSerialize: (value: LockResponse): Buffer => Buffer.from(LockResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): LockResponse => LockResponse.decode(value),
   },
+  /** GetMany reads several entries. They are not a snapshot; a transaction provides one. */
+  getMany: {
+    path: '/skerry.gateway.v1.Gateway/GetMany' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetManyRequest): Buffer => Buffer.from(GetManyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetManyRequest => GetManyRequest.decode(value),
+    responseSerialize: (value: GetManyResponse): Buffer => Buffer.from(GetManyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetManyResponse => GetManyResponse.decode(value),
+  },
+  /** Count counts the entries of a range without transferring them. The count is not a snapshot. */
+  count: {
+    path: '/skerry.gateway.v1.Gateway/Count' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CountRequest): Buffer => Buffer.from(CountRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CountRequest => CountRequest.decode(value),
+    responseSerialize: (value: CountResponse): Buffer => Buffer.from(CountResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CountResponse => CountResponse.decode(value),
+  },
+  /** DeleteRange removes a range, atomically within each shard. */
+  deleteRange: {
+    path: '/skerry.gateway.v1.Gateway/DeleteRange' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DeleteRangeRequest): Buffer => Buffer.from(DeleteRangeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DeleteRangeRequest => DeleteRangeRequest.decode(value),
+    responseSerialize: (value: DeleteRangeResponse): Buffer => Buffer.from(DeleteRangeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): DeleteRangeResponse => DeleteRangeResponse.decode(value),
+  },
+  /** Transaction runs one strictly serializable transaction, with all of its attempts. See TransactionRequest. */
+  transaction: {
+    path: '/skerry.gateway.v1.Gateway/Transaction' as const,
+    requestStream: true as const,
+    responseStream: true as const,
+    requestSerialize: (value: TransactionRequest): Buffer => Buffer.from(TransactionRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): TransactionRequest => TransactionRequest.decode(value),
+    responseSerialize: (value: TransactionResponse): Buffer => Buffer.from(TransactionResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): TransactionResponse => TransactionResponse.decode(value),
+  },
+  /** ResolveTransaction determines the outcome of a commit whose response was lost. It is safe to repeat. */
+  resolveTransaction: {
+    path: '/skerry.gateway.v1.Gateway/ResolveTransaction' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ResolveTransactionRequest): Buffer =>
+      Buffer.from(ResolveTransactionRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ResolveTransactionRequest => ResolveTransactionRequest.decode(value),
+    responseSerialize: (value: ResolveTransactionResponse): Buffer =>
+      Buffer.from(ResolveTransactionResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ResolveTransactionResponse => ResolveTransactionResponse.decode(value),
+  },
+  /** Enqueue adds messages to queues, atomically. */
+  enqueue: {
+    path: '/skerry.gateway.v1.Gateway/Enqueue' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: EnqueueRequest): Buffer => Buffer.from(EnqueueRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): EnqueueRequest => EnqueueRequest.decode(value),
+    responseSerialize: (value: EnqueueResponse): Buffer => Buffer.from(EnqueueResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): EnqueueResponse => EnqueueResponse.decode(value),
+  },
+  /** Consume delivers the messages of a queue at least once. See ConsumeRequest. */
+  consume: {
+    path: '/skerry.gateway.v1.Gateway/Consume' as const,
+    requestStream: true as const,
+    responseStream: true as const,
+    requestSerialize: (value: ConsumeRequest): Buffer => Buffer.from(ConsumeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ConsumeRequest => ConsumeRequest.decode(value),
+    responseSerialize: (value: ConsumeResponse): Buffer => Buffer.from(ConsumeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ConsumeResponse => ConsumeResponse.decode(value),
+  },
+  /** CountMessages counts the messages of a queue, including those that are delayed or being handled. */
+  countMessages: {
+    path: '/skerry.gateway.v1.Gateway/CountMessages' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CountMessagesRequest): Buffer => Buffer.from(CountMessagesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CountMessagesRequest => CountMessagesRequest.decode(value),
+    responseSerialize: (value: CountMessagesResponse): Buffer =>
+      Buffer.from(CountMessagesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CountMessagesResponse => CountMessagesResponse.decode(value),
+  },
+  /** RenewLease extends the TTL of the entries of a lease. It is safe to repeat. See RenewLeaseRequest. */
+  renewLease: {
+    path: '/skerry.gateway.v1.Gateway/RenewLease' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RenewLeaseRequest): Buffer => Buffer.from(RenewLeaseRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RenewLeaseRequest => RenewLeaseRequest.decode(value),
+    responseSerialize: (value: RenewLeaseResponse): Buffer => Buffer.from(RenewLeaseResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RenewLeaseResponse => RenewLeaseResponse.decode(value),
+  },
+  /** ReleaseLease deletes the entries of a lease. It is safe to repeat. */
+  releaseLease: {
+    path: '/skerry.gateway.v1.Gateway/ReleaseLease' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReleaseLeaseRequest): Buffer => Buffer.from(ReleaseLeaseRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReleaseLeaseRequest => ReleaseLeaseRequest.decode(value),
+    responseSerialize: (value: ReleaseLeaseResponse): Buffer =>
+      Buffer.from(ReleaseLeaseResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReleaseLeaseResponse => ReleaseLeaseResponse.decode(value),
+  },
+  /** GetLock returns the holder of a lock. */
+  getLock: {
+    path: '/skerry.gateway.v1.Gateway/GetLock' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetLockRequest): Buffer => Buffer.from(GetLockRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetLockRequest => GetLockRequest.decode(value),
+    responseSerialize: (value: GetLockResponse): Buffer => Buffer.from(GetLockResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetLockResponse => GetLockResponse.decode(value),
+  },
+  /** WatchLock delivers the holder of a lock, and then each change of the holder. It may skip intermediate ones. */
+  watchLock: {
+    path: '/skerry.gateway.v1.Gateway/WatchLock' as const,
+    requestStream: false as const,
+    responseStream: true as const,
+    requestSerialize: (value: WatchLockRequest): Buffer => Buffer.from(WatchLockRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WatchLockRequest => WatchLockRequest.decode(value),
+    responseSerialize: (value: WatchLockResponse): Buffer => Buffer.from(WatchLockResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WatchLockResponse => WatchLockResponse.decode(value),
+  },
 } as const;
 
 export interface GatewayServer extends UntypedServiceImplementation {
@@ -3155,6 +6528,30 @@ export interface GatewayServer extends UntypedServiceImplementation {
    * lost, the stream fails with ABORTED and the metadata `reason: LOCK_LOST`.
    */
   lock: handleBidiStreamingCall<LockRequest, LockResponse>;
+  /** GetMany reads several entries. They are not a snapshot; a transaction provides one. */
+  getMany: handleUnaryCall<GetManyRequest, GetManyResponse>;
+  /** Count counts the entries of a range without transferring them. The count is not a snapshot. */
+  count: handleUnaryCall<CountRequest, CountResponse>;
+  /** DeleteRange removes a range, atomically within each shard. */
+  deleteRange: handleUnaryCall<DeleteRangeRequest, DeleteRangeResponse>;
+  /** Transaction runs one strictly serializable transaction, with all of its attempts. See TransactionRequest. */
+  transaction: handleBidiStreamingCall<TransactionRequest, TransactionResponse>;
+  /** ResolveTransaction determines the outcome of a commit whose response was lost. It is safe to repeat. */
+  resolveTransaction: handleUnaryCall<ResolveTransactionRequest, ResolveTransactionResponse>;
+  /** Enqueue adds messages to queues, atomically. */
+  enqueue: handleUnaryCall<EnqueueRequest, EnqueueResponse>;
+  /** Consume delivers the messages of a queue at least once. See ConsumeRequest. */
+  consume: handleBidiStreamingCall<ConsumeRequest, ConsumeResponse>;
+  /** CountMessages counts the messages of a queue, including those that are delayed or being handled. */
+  countMessages: handleUnaryCall<CountMessagesRequest, CountMessagesResponse>;
+  /** RenewLease extends the TTL of the entries of a lease. It is safe to repeat. See RenewLeaseRequest. */
+  renewLease: handleUnaryCall<RenewLeaseRequest, RenewLeaseResponse>;
+  /** ReleaseLease deletes the entries of a lease. It is safe to repeat. */
+  releaseLease: handleUnaryCall<ReleaseLeaseRequest, ReleaseLeaseResponse>;
+  /** GetLock returns the holder of a lock. */
+  getLock: handleUnaryCall<GetLockRequest, GetLockResponse>;
+  /** WatchLock delivers the holder of a lock, and then each change of the holder. It may skip intermediate ones. */
+  watchLock: handleServerStreamingCall<WatchLockRequest, WatchLockResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
