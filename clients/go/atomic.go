@@ -1,7 +1,6 @@
 package skerry
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -18,6 +17,7 @@ type Atomic struct {
 	checks    []*gatewaypb.Check
 	holding   []*gatewaypb.HeldLock
 	mutations []*gatewaypb.Mutation
+	leased    leasedKeys
 	err       error
 }
 
@@ -41,7 +41,7 @@ type MutationResult struct {
 }
 
 // Atomic begins a write whose mutations are applied together, and only if all of its checks pass.
-func (c *Client) Atomic() *Atomic { return &Atomic{client: c} }
+func (c *Client) Atomic() *Atomic { return &Atomic{client: c, leased: leasedKeys{}} }
 
 // Check requires that the entry has this revision. Revision 0 requires that the entry does not exist.
 func (a *Atomic) Check(key Key, revision Revision) *Atomic {
@@ -51,36 +51,36 @@ func (a *Atomic) Check(key Key, revision Revision) *Atomic {
 
 // Holding requires that the lock is still held when the write is applied. The stores check its fencing token.
 func (a *Atomic) Holding(lock *Lock) *Atomic {
-	if lock == nil || lock.client.config.Keyspace != a.client.config.Keyspace {
-		a.err = cmp.Or[error](a.err, invalidArgument("lock", "WRONG_KEYSPACE", "Holding needs a lock of the same keyspace"))
-		return a
-	}
-	a.holding = append(a.holding, &gatewaypb.HeldLock{Name: lock.name, Token: lock.token})
+	held, err := a.client.encodeHeldLock(lock)
+	a.holding, a.err = append(a.holding, held), cmp.Or(a.err, err)
 	return a
+}
+
+func (c *Client) encodeHeldLock(lock *Lock) (*gatewaypb.HeldLock, error) {
+	if lock == nil || lock.client.config.Keyspace != c.config.Keyspace {
+		return nil, invalidArgument("lock", "WRONG_KEYSPACE", "Holding needs a lock of the same keyspace")
+	}
+	return &gatewaypb.HeldLock{Name: lock.name, Token: lock.token}, nil
 }
 
 // Put sets a value, like [Client.Put].
 func (a *Atomic) Put(key Key, value any, options ...WriteOption) *Atomic {
-	stored, expiry, err := encodePut(value, options)
-	put := &gatewaypb.Mutation_Put{Put: bytes.Clone(stored.Bytes)}
-	return a.add(key, &gatewaypb.Mutation{Op: put, Tag: uint32(stored.Tag), TtlMs: expiry.ttlMs}, err)
+	return a.add(putMutation(key, value, options))
 }
 
 // Delete removes a key, like [Client.Delete].
-func (a *Atomic) Delete(key Key) *Atomic {
-	return a.add(key, &gatewaypb.Mutation{Op: &gatewaypb.Mutation_Delete{Delete: true}}, nil)
-}
+func (a *Atomic) Delete(key Key) *Atomic { return a.add(deleteMutation(key)) }
 
 // Increment adds to a counter, like [Client.Increment].
 func (a *Atomic) Increment(key Key, by int64, options ...WriteOption) *Atomic {
-	expiry, err := collectExpiry(options)
-	increment := &gatewaypb.Mutation_Increment{Increment: by}
-	return a.add(key, &gatewaypb.Mutation{Op: increment, TtlMs: expiry.ttlMs, KeepExpiry: expiry.keepsExisting}, err)
+	return a.add(incrementMutation(key, by, options))
 }
 
-func (a *Atomic) add(key Key, mutation *gatewaypb.Mutation, err error) *Atomic {
-	mutation.Key = a.encodeKey(key)
-	a.mutations, a.err = append(a.mutations, mutation), cmp.Or(a.err, err)
+func (a *Atomic) add(m mutation, err error) *Atomic {
+	if a.err = cmp.Or(a.err, err); err == nil {
+		a.mutations = append(a.mutations, m.Mutation)
+		a.leased.record(m)
+	}
 	return a
 }
 
@@ -110,7 +110,17 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 	if size := proto.Size(request); size > messageBytesMax {
 		return AtomicResult{}, invalidArgument("request", "BATCH_TOO_LARGE", "the write has %d bytes: divide it into several", size)
 	}
+	for _, mutation := range a.mutations {
+		if err := a.client.checkNestedWrite(ctx, mutation.Key); err != nil {
+			return AtomicResult{}, err
+		}
+	}
+	finish, err := a.leased.beginWrite(a.client)
+	if err != nil {
+		return AtomicResult{}, err
+	}
 	var response gatewaypb.WriteResponse
+	defer func() { finish(Revision(response.Revision)) }()
 	if e, mayBeApplied := a.client.callGateway(ctx, "Write", request, &response); mayBeApplied {
 		return AtomicResult{}, afterUncertainAttempt(e)
 	} else if e != nil {

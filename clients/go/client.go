@@ -1,9 +1,9 @@
 // Package skerry is the Go client of Skerry, a sharded and replicated key-value store.
 //
 // [Client.Get], [Client.Put], [Client.Delete] and [Client.Increment] go directly to the leader of the key's
-// shard, and concurrent calls share messages on one stream for each store. Lists, atomic writes, watches, the
-// change feed and locks use the Gateway service of any store, and fail over to another one. All calls retry
-// until their deadline, and no retry applies a write twice.
+// shard, and concurrent calls share messages on one stream for each store. All other calls, such as lists,
+// transactions, watches, queues and locks, use the Gateway service of any store, and fail over to another one.
+// All calls retry until their deadline, and no retry applies a write twice.
 //
 // Reads are linearizable, and a write returns once a majority of the replicas has synced it. Keys and values
 // are interchangeable with those of the JavaScript and Python clients.
@@ -40,7 +40,7 @@ type Config struct {
 	// Token is an access token. It takes precedence over a client certificate.
 	Token string
 	// Timeout applies to a call whose context has no deadline, and includes all retries. The default is 10
-	// seconds. It does not limit a watch, the change feed or the wait for a lock.
+	// seconds. It does not limit a watch, the change feed, a consumer or the wait for a lock.
 	Timeout time.Duration
 	// MaxPendingCalls limits the concurrent calls of Get, Put, Delete and Increment. Further ones fail with
 	// [ErrClientOverloaded]. The default is 250,000.
@@ -76,6 +76,8 @@ type Client struct {
 	pendingCalls   atomic.Int64
 	// locks has a *Lock as a key for each lock that is held.
 	locks sync.Map
+	// leases has a *Lease as a key for each lease that is open.
+	leases sync.Map
 }
 
 // Connect finds the cluster and the keyspace. ctx limits only this call.
@@ -176,13 +178,22 @@ func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	return config, nil
 }
 
-// Close releases the locks that the client holds, and closes its connections. Calls that are in progress fail
-// with [ErrClientClosed]. It returns an error if a lock could not be released, which then expires.
+// Close releases the locks and leases that the client holds, and closes its connections. Calls that are in progress fail
+// with [ErrClientClosed]. It returns an error if one could not be released, which then expires.
 func (c *Client) Close() (err error) {
 	var held []*Lock
 	for lock := range c.locks.Range {
 		held = append(held, lock.(*Lock))
 		lock.(*Lock).end(closedError())
+	}
+	var leases []*Lease
+	for lease := range c.leases.Range {
+		leases = append(leases, lease.(*Lease))
+		lease.(*Lease).end(closedError())
+	}
+	for _, lease := range leases {
+		<-lease.finished
+		err = cmp.Or(err, lease.releaseError)
 	}
 	for _, lock := range held {
 		if <-lock.finished; !errors.Is(context.Cause(lock.ctx), ErrLockLost) {

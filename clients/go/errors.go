@@ -9,7 +9,7 @@ import (
 // Code is the kind of an [Error], for use with [errors.Is].
 type Code string
 
-// The codes that callers usually handle. Apart from the last three, they are those of the JavaScript client.
+// The codes that callers usually handle. Apart from the last four, they are those of the JavaScript client.
 const (
 	// ErrUndetermined matches every error of a write that may have been applied, or may be applied later.
 	// A write that fails with any other error had no effect.
@@ -25,7 +25,7 @@ const (
 	// ErrServerBusy means that a store is overloaded, or that the keyspace has reached its rate limit.
 	ErrServerBusy Code = "SERVER_BUSY"
 	// ErrClientOverloaded means that more than [Config.MaxPendingCalls] calls are in progress, or that the
-	// client has too many watches, feeds and locks.
+	// client has too many watches, feeds, locks, transactions and consumers.
 	ErrClientOverloaded Code = "CLIENT_OVERLOADED"
 	// ErrClientClosed means that [Client.Close] was called.
 	ErrClientClosed Code = "CLIENT_CLOSED"
@@ -51,6 +51,8 @@ const (
 	ErrLockHeld Code = "LOCK_HELD"
 	// ErrLockLost means that a lock has expired or may have, so another caller may hold it.
 	ErrLockLost Code = "LOCK_LOST"
+	// ErrLeaseLost means that a lease could not be renewed in time, so its entries may have expired.
+	ErrLeaseLost Code = "LEASE_LOST"
 )
 
 func (c Code) Error() string { return "skerry: " + string(c) }
@@ -75,14 +77,20 @@ func (e *Error) Error() string { return e.Code.Error() + ": " + e.Message }
 // Unwrap returns the error of the context or of the JSON codec, if there is one.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is makes the error match its code, and also [ErrUndetermined] if it may be applied.
+// Is makes the error match its code, and also [ErrUndetermined] if it may be applied. A transaction whose lock was
+// not held also matches [ErrLockLost].
 func (e *Error) Is(target error) bool {
-	return target == e.Code || target == ErrUndetermined && e.MayBeApplied
+	return target == e.Code || target == ErrUndetermined && e.MayBeApplied ||
+		target == ErrLockLost && e.Details["reason"] == "LOCK_NOT_HELD"
 }
 
 func invalidArgument(field, reason, format string, args ...any) *Error {
 	details := map[string]string{"field": field, "reason": reason}
 	return &Error{Code: ErrInvalidArgument, Message: fmt.Sprintf(format, args...), Details: details}
+}
+
+func notFoundError() *Error {
+	return &Error{Code: ErrNotFound, Message: "the key does not exist"}
 }
 
 func closedError() *Error {

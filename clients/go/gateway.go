@@ -45,7 +45,7 @@ func gatewayError(err error) *Error {
 	}
 	switch s.Code() {
 	case codes.Unimplemented:
-		return versionError("the store does not have the Gateway service")
+		return versionError("the store is too old for this call of the Gateway service")
 	case codes.ResourceExhausted:
 		if strings.HasPrefix(s.Message(), "Received message larger than max") {
 			return invalidArgument("request", "BATCH_TOO_LARGE", "%s: divide the request into several", s.Message())
@@ -88,7 +88,7 @@ func (c *Client) failOver(ctx context.Context, last uint64, attempt func(*store,
 			return nil, false
 		}
 		mayBeApplied = mayBeApplied || e.MayBeApplied
-		// During an upgrade, another store may already have the service.
+		// During an upgrade, another store may already have the call.
 		if e.Details["reason"] == "VERSION_UNSUPPORTED" {
 			outdatedStores[last] = true
 			e.Retryable = len(outdatedStores) < count
@@ -180,9 +180,13 @@ func followGateway[Response any, Pointer interface {
 }
 
 func decodeEntry(entry *gatewaypb.Entry) Entry {
+	value := entry.GetValue()
+	if entry != nil && value == nil {
+		value = []byte{}
+	}
 	return Entry{
 		Key:       decodeKey(entry.GetKey()),
-		Value:     Value{Tag(entry.GetTag()), entry.GetValue()},
+		Value:     Value{Tag(entry.GetTag()), value},
 		Revision:  Revision(entry.GetRevision()),
 		ExpiresAt: expiryTime(entry.GetExpiresAtMs()),
 	}

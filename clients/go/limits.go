@@ -9,15 +9,26 @@ const (
 	tokenBytesMax = 256
 	// messageBytesMax is the size of a gRPC message in either direction. It fits the largest atomic write.
 	messageBytesMax = 96 << 20
-	// longStreamsMax bounds the watches, feeds and locks of a connection. A store allows 10,000 streams on it, and
+	// longStreamsMax bounds the long streams of a connection. A store allows 10,000 streams on it, and
 	// the others are left for short calls and for locks that move.
 	longStreamsMax = 9900
 	// attemptTimeoutMax is the longest time for which a store works on one attempt.
 	attemptTimeoutMax = time.Minute
 	// recentRetryMax is the age up to which a retry may claim that its record in the shard has not expired.
-	recentRetryMax = 3 * time.Minute
-	lockTTLMin     = time.Second
-	lockTTLMax     = 24 * time.Hour
+	recentRetryMax  = 3 * time.Minute
+	lockTTLMin      = time.Second
+	lockTTLMax      = 24 * time.Hour
+	leaseEntriesMax = 10_000
+	// requestKeysMax bounds one request of a multi-get, and requestWritesMax one request of a transaction.
+	requestKeysMax   = 10_000
+	requestWritesMax = 1000
+	// transactionTimeoutMax ends a transaction long before the record of its outcome expires.
+	transactionTimeoutMax = 30 * time.Minute
+	// failureTextMax is the number of characters of a handler's error that are stored with its message.
+	failureTextMax       = 1000
+	concurrencyMax       = 10_000
+	visibilityTimeoutMin = time.Second
+	visibilityTimeoutMax = 24 * time.Hour
 )
 
 const (
@@ -90,9 +101,21 @@ const (
 	// listPageEntries is about one message of small entries.
 	listPageEntries = 1000
 
+	// A store gives up on a transaction this long before the caller, so that its error arrives in time. A short
+	// deadline loses only one in deadlineMarginDivisor parts.
+	deadlineMargin        = 100 * time.Millisecond
+	deadlineMarginDivisor = 10
+
+	visibilityTimeoutDefault = 30 * time.Second
+	// A consumer shows that it is alive this many times per visibility timeout.
+	confirmationsPerVisibilityTimeout = 4
+	// A lease is renewed this many times per TTL. One store may take one such interval, or leaseAttemptMin.
+	renewalsPerTTL  = 4
+	leaseAttemptMin = 500 * time.Millisecond
+
 	lockTTLDefault = 15 * time.Second
 	// A lock is confirmed this many times per TTL.
 	confirmationsPerTTL = 8
-	// releaseTimeout is how long the client tries to release a lock before it leaves the lock to expire.
+	// releaseTimeout is how long the client tries to release a lock or lease before it leaves it to expire.
 	releaseTimeout = 5 * time.Second
 )

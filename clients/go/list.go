@@ -1,6 +1,7 @@
 package skerry
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"reflect"
@@ -50,6 +51,16 @@ type ListOptions struct {
 // List iterates over the entries of a range, in key order if the keyspace is ordered. It reads them in pages,
 // which together are not a snapshot. The default timeout applies to each page. An error ends the iteration.
 func (c *Client) List(ctx context.Context, r Range, options ListOptions) iter.Seq2[Entry, error] {
+	return c.list(r, options, func(request *gatewaypb.RangeRequest) (*gatewaypb.RangeResponse, error) {
+		page := new(gatewaypb.RangeResponse)
+		if e, _ := c.callGateway(ctx, "Range", request, page); e != nil {
+			return nil, e
+		}
+		return page, nil
+	})
+}
+
+func (c *Client) list(r Range, options ListOptions, readPage func(*gatewaypb.RangeRequest) (*gatewaypb.RangeResponse, error)) iter.Seq2[Entry, error] {
 	keyRange, err := r.encode()
 	if options.Limit < 0 {
 		err = invalidArgument("Limit", "OUT_OF_RANGE", "the limit must not be negative")
@@ -64,9 +75,9 @@ func (c *Client) List(ctx context.Context, r Range, options ListOptions) iter.Se
 			if options.Limit > 0 {
 				request.Limit = uint32(min(listPageEntries, options.Limit-count))
 			}
-			var page gatewaypb.RangeResponse
-			if e, _ := c.callGateway(ctx, "Range", request, &page); e != nil {
-				yield(Entry{}, e)
+			page, err := readPage(request)
+			if err != nil {
+				yield(Entry{}, err)
 				return
 			}
 			for _, entry := range page.Entries {
@@ -80,6 +91,50 @@ func (c *Client) List(ctx context.Context, r Range, options ListOptions) iter.Se
 			request.PageToken, count = page.NextPageToken, count+len(page.Entries)
 		}
 	}
+}
+
+// Count returns the number of entries in a range, without transferring them. It is not a snapshot.
+func (c *Client) Count(ctx context.Context, r Range) (int64, error) {
+	keyRange, err := r.encode()
+	if err != nil {
+		return 0, err
+	}
+	var response gatewaypb.CountResponse
+	if e, _ := c.callGateway(ctx, "Count", &gatewaypb.CountRequest{Keyspace: c.config.Keyspace, Range: keyRange}, &response); e != nil {
+		return 0, e
+	}
+	return int64(response.Count), nil
+}
+
+// DeleteRange removes the entries of a range, which needs a prefix or a bound. It is atomic within each shard.
+// After [ErrUndetermined], a part of the range may be deleted, now or later.
+func (c *Client) DeleteRange(ctx context.Context, r Range) error {
+	keyRange, err := r.encode()
+	if err != nil {
+		return err
+	}
+	if err := c.checkNested(ctx, func(reads *readSet) bool { return reads.hasKeyIn(keyRange) }); err != nil {
+		return err
+	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	request := &gatewaypb.DeleteRangeRequest{Keyspace: c.config.Keyspace, Range: keyRange}
+	var uncertain *Error
+	e, _ := c.failOver(ctx, 0, func(_ *store, conn *connection) error {
+		ctx, cancel := context.WithTimeout(ctx, gatewayAttemptMax)
+		defer cancel()
+		err := conn.Invoke(ctx, gatewayService+"DeleteRange", request, new(gatewaypb.DeleteRangeResponse))
+		// After a retry had returned, this attempt could still delete what the caller writes next.
+		if err != nil && gatewayError(err).MayBeApplied {
+			uncertain = afterUncertainAttempt(gatewayError(err))
+			return nil
+		}
+		return err
+	})
+	if e = cmp.Or(uncertain, e); e != nil {
+		return e
+	}
+	return nil
 }
 
 func failedIterator[T any](err error) iter.Seq2[T, error] {

@@ -18,7 +18,7 @@ type LockOptions struct {
 	TTL time.Duration
 	// NoWait makes the call fail with [ErrLockHeld] instead of waiting.
 	NoWait bool
-	// Value is stored as JSON with the lock, for other clients to read.
+	// Value is stored as JSON with the lock, for other clients to read. See [Client.LockHolder].
 	Value any
 }
 
@@ -109,19 +109,29 @@ func (l *Lock) Token() uint64 { return l.token }
 // Context returns a context that ends when the lock is released or lost, before another caller can acquire it.
 // If the lock was lost, its [context.Cause] matches [ErrLockLost]. After a pause of this process, its Err method
 // is correct immediately, but its channel may be closed slightly later.
-func (l *Lock) Context() context.Context { return lockContext{l.ctx, l} }
+func (l *Lock) Context() context.Context { return checkedContext{l.ctx, l.checkExpiry} }
 
-type lockContext struct {
+// checkedContext reads the clock whenever it is asked for its error, because a timer fires late after a pause.
+type checkedContext struct {
 	context.Context
-	lock *Lock
+	checkExpiry func()
 }
 
-func (c lockContext) Err() error {
-	// The wall clock is also read, because the monotonic one stops while the machine is suspended.
-	if now, until := time.Now(), *c.lock.validUntil.Load(); now.After(until) || now.Round(0).After(until) {
-		c.lock.expire()
-	}
+func (c checkedContext) Err() error {
+	c.checkExpiry()
 	return c.Context.Err()
+}
+
+// hasPassed also reads the wall clock, because the monotonic one stops while the machine is suspended.
+func hasPassed(until time.Time) bool {
+	now := time.Now()
+	return now.After(until) || now.Round(0).After(until)
+}
+
+func (l *Lock) checkExpiry() {
+	if hasPassed(*l.validUntil.Load()) {
+		l.expire()
+	}
 }
 
 func (l *Lock) expire() {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// longStream is the stream of a watch, a feed or a lock. It must be closed.
+// longStream is the stream of a watch, a feed, a lock, a transaction or a consumer. It must be closed.
 type longStream struct {
 	grpc.ClientStream
 	conn   *connection
@@ -27,7 +27,7 @@ type longStream struct {
 func (c *connection) openLongStream(ctx context.Context, method string, first any, isUrgent bool) (_ *longStream, err error) {
 	if c.longStreams.Add(1) > longStreamsMax && !isUrgent {
 		c.longStreams.Add(-1)
-		message := fmt.Sprintf("a client can have %d watches, feeds and locks at each store: "+
+		message := fmt.Sprintf("a client can have %d watches, feeds, locks, transactions and consumers at each store: "+
 			"watch several keys in one call, or use several clients", longStreamsMax)
 		return nil, &Error{Code: ErrClientOverloaded, Message: message, Retryable: true, Details: map[string]string{"limit": "streams"}}
 	}
@@ -35,9 +35,14 @@ func (c *connection) openLongStream(ctx context.Context, method string, first an
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	context.AfterFunc(s.ctx, func() { c.longStreams.Add(-1) })
 	defer context.AfterFunc(ctx, s.close)()
-	if s.ClientStream, err = c.openStream(s.ctx, gatewayService+method, first, method == "Lock"); err != nil {
+	sendsMore := method == "Lock" || method == "Transaction" || method == "Consume"
+	if s.ClientStream, err = c.openStream(s.ctx, gatewayService+method, first, sendsMore); err != nil {
 		s.close()
 		return nil, err
+	}
+	// Every store that has one of the newer streams also sends heartbeats.
+	if method != "Watch" && method != "Changes" && method != "Lock" {
+		s.startWatchdog()
 	}
 	return s, nil
 }
@@ -61,11 +66,15 @@ func (s *longStream) receive(response streamResponse) error {
 			return nil
 		}
 		if s.stopWatchdog == nil {
-			var ctx context.Context
-			ctx, s.stopWatchdog = context.WithCancel(s.ctx)
-			go s.expectHeartbeats(ctx)
+			s.startWatchdog()
 		}
 	}
+}
+
+func (s *longStream) startWatchdog() {
+	var ctx context.Context
+	ctx, s.stopWatchdog = context.WithCancel(s.ctx)
+	go s.expectHeartbeats(ctx)
 }
 
 // expectHeartbeats ends a silent stream. Its connection can look healthy, because a proxy may be responding.
@@ -81,7 +90,8 @@ func (s *longStream) expectHeartbeats(ctx context.Context) {
 		}
 		isDownloading := s.conn.bytesRead.Load()-before >= downloadBytesMin
 		if s.isReceiving.Load() && !isDownloading && s.silence.Add(1) >= silentHeartbeatsMax {
-			s.cancel(&Error{Code: "STORE_UNAVAILABLE", Message: "the store has stopped sending heartbeats", Retryable: true})
+			const message = "the store has stopped sending heartbeats"
+			s.cancel(&Error{Code: "STORE_UNAVAILABLE", Message: message, Retryable: true, MayBeApplied: true})
 			return
 		}
 	}

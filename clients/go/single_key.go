@@ -21,8 +21,8 @@ func (c *Client) Get(ctx context.Context, key Key) (Entry, error) {
 	if err := c.execute(ctx, op); err != nil {
 		return Entry{}, err
 	}
-	if op.entry.Key = key; op.entry.Value.Bytes == nil {
-		return op.entry, &Error{Code: ErrNotFound, Message: "the key does not exist"}
+	if op.entry.Key = key; !op.entry.Exists() {
+		return op.entry, notFoundError()
 	}
 	return op.entry, nil
 }
@@ -35,13 +35,13 @@ func (c *Client) Put(ctx context.Context, key Key, value any, options ...WriteOp
 		return 0, err
 	}
 	mutation := kvpb.Mutation{Op: &kvpb.Mutation_Set{Set: stored.Bytes}, Tag: uint32(stored.Tag), ExpireInMs: expiry.ttlMs}
-	revision, _, err := c.write(ctx, key, &mutation, false)
+	revision, _, err := c.write(ctx, key, &mutation, expiry.lease, false)
 	return revision, err
 }
 
 // Delete removes a key. It succeeds whether or not the key exists.
 func (c *Client) Delete(ctx context.Context, key Key) error {
-	_, _, err := c.write(ctx, key, &kvpb.Mutation{Op: &kvpb.Mutation_Delete{Delete: true}}, false)
+	_, _, err := c.write(ctx, key, &kvpb.Mutation{Op: &kvpb.Mutation_Delete{Delete: true}}, nil, false)
 	return err
 }
 
@@ -57,7 +57,7 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 	if expiry.keepsExisting {
 		mutation.Op = &kvpb.Mutation_FoldKeepingExpiry{FoldKeepingExpiry: sum}
 	}
-	_, findings, err := c.write(ctx, key, &mutation, true)
+	_, findings, err := c.write(ctx, key, &mutation, expiry.lease, true)
 	if err != nil {
 		return 0, err
 	}
@@ -67,13 +67,23 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 	return int64(binary.BigEndian.Uint64(findings[0].Counter)), nil
 }
 
-func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, wantsReport bool) (Revision, []*kvpb.Finding, error) {
+func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, lease *Lease, wantsReport bool) (revision Revision, _ []*kvpb.Finding, _ error) {
 	op, err := newOperation(key)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer op.recycle()
 	mutation.Key, op.wantsReport = op.key[hashBytes:], wantsReport
+	if err := c.checkNestedWrite(ctx, mutation.Key); err != nil {
+		return 0, nil, err
+	}
+	if lease != nil {
+		finish, err := leasedKeys{string(mutation.Key): lease}.beginWrite(c)
+		if err != nil {
+			return 0, nil, err
+		}
+		defer func() { finish(revision) }()
+	}
 	if op.mutation, err = proto.Marshal(mutation); err != nil {
 		return 0, nil, &Error{Code: ErrInternal, Message: err.Error(), cause: err}
 	}
@@ -87,6 +97,7 @@ func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, wa
 type WriteOption struct {
 	ttl           time.Duration
 	keepsExisting bool
+	lease         *Lease
 }
 
 // TTL makes the entry expire this long after the write.
@@ -96,9 +107,13 @@ func TTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl} }
 // fixed windows. An existing counter keeps its expiry.
 func InitialTTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl, keepsExisting: true} }
 
+// WithLease makes the entry live for as long as the lease. A later write without it detaches the entry.
+func WithLease(lease *Lease) WriteOption { return WriteOption{ttl: lease.ttl, lease: lease} }
+
 type expiry struct {
 	ttlMs         uint64
 	keepsExisting bool
+	lease         *Lease
 }
 
 func collectExpiry(options []WriteOption) (e expiry, _ error) {
@@ -106,7 +121,7 @@ func collectExpiry(options []WriteOption) (e expiry, _ error) {
 		if option.ttl < time.Millisecond {
 			return e, invalidArgument("ttl", "OUT_OF_RANGE", "the TTL is %v, and must be at least 1ms", option.ttl)
 		}
-		e = expiry{uint64(option.ttl.Milliseconds()), option.keepsExisting}
+		e = expiry{uint64(option.ttl.Milliseconds()), option.keepsExisting, option.lease}
 	}
 	return e, nil
 }

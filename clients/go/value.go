@@ -45,6 +45,9 @@ type Entry struct {
 	ExpiresAt time.Time
 }
 
+// Exists is false for the entry that a read returns for a missing key.
+func (e Entry) Exists() bool { return e.Value.Bytes != nil }
+
 func expiryTime(unixMs uint64) time.Time {
 	if unixMs == 0 {
 		return time.Time{}

@@ -1,0 +1,287 @@
+package skerry
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"skerry/internal/pb/gatewaypb"
+)
+
+// Lease keeps entries alive while this process runs and reaches the cluster. Write them with [WithLease]. It is
+// renewed in the background until it is released or lost, and is safe for concurrent use.
+type Lease struct {
+	client *Client
+	ttl    time.Duration
+	// safeFor is how long an entry cannot expire after its write or renewal was sent.
+	safeFor time.Duration
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	// overdue starts a renewal before the next regular one.
+	overdue chan struct{}
+	// finished is closed when the client has stopped renewing the lease, and has set releaseError.
+	finished     chan struct{}
+	releaseError error
+
+	mu      sync.Mutex
+	entries map[string]leasedEntry
+	// adding is the number of new keys whose writes are in flight.
+	adding int
+	// safeUntil is at most that of any entry, and expiry fires then. It is zero without entries.
+	safeUntil time.Time
+	expiry    *time.Timer
+}
+
+type leasedEntry struct {
+	revision  uint64
+	safeUntil time.Time
+}
+
+// Lease creates a lease. Its entries expire within ttl after this process has died or was disconnected. The minimum
+// is 1 second, but a lease survives the failure of a store only if its TTL is several seconds. ctx limits only this
+// call.
+func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	if ttl < lockTTLMin || ttl > lockTTLMax {
+		return nil, invalidArgument("ttl", "OUT_OF_RANGE", "the TTL is %v, and must be from %v to %v", ttl, lockTTLMin, lockTTLMax)
+	}
+	// A renewal without entries shows that the stores support leases, and how long they guarantee one.
+	var response gatewaypb.RenewLeaseResponse
+	request := &gatewaypb.RenewLeaseRequest{Keyspace: c.config.Keyspace, TtlMs: uint32(ttl.Milliseconds())}
+	if e, _ := c.callGateway(ctx, "RenewLease", request, &response); e != nil {
+		return nil, e
+	}
+	l := &Lease{client: c, ttl: ttl, safeFor: time.Duration(response.ValidForMs) * time.Millisecond}
+	l.overdue, l.finished, l.entries = make(chan struct{}, 1), make(chan struct{}), map[string]leasedEntry{}
+	l.ctx, l.end = context.WithCancelCause(c.ctx)
+	l.expiry = time.AfterFunc(ttl, l.checkExpiry)
+	c.leases.Store(l, nil)
+	go l.keep()
+	return l, nil
+}
+
+// Context returns a context that ends when the lease is released or lost, before any of its entries can have
+// expired. If the lease was lost, its [context.Cause] matches [ErrLeaseLost].
+func (l *Lease) Context() context.Context { return checkedContext{l.ctx, l.checkExpiry} }
+
+// Release ends the lease and deletes its entries, and may be called more than once. It returns [ErrLeaseLost] if the
+// lease had been lost. ctx limits only the wait. Entries that cannot be deleted expire.
+func (l *Lease) Release(ctx context.Context) error {
+	l.checkExpiry()
+	l.end(nil)
+	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLeaseLost) {
+		return cause
+	}
+	select {
+	case <-l.finished:
+		return l.releaseError
+	case <-ctx.Done():
+		return interruptedError(ctx, nil)
+	}
+}
+
+func (l *Lease) checkExpiry() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.checkExpiryLocked()
+}
+
+func (l *Lease) checkExpiryLocked() {
+	if !l.safeUntil.IsZero() && hasPassed(l.safeUntil) {
+		l.end(&Error{Code: ErrLeaseLost, Message: "no store renewed the lease in time"})
+	}
+}
+
+func (l *Lease) shortenLocked(until time.Time) {
+	if l.safeUntil.IsZero() || until.Before(l.safeUntil) {
+		l.safeUntil = until
+		l.expiry.Reset(time.Until(until))
+	}
+}
+
+// keep renews the lease until it ends, and then releases it.
+func (l *Lease) keep() {
+	defer close(l.finished)
+	defer l.client.leases.Delete(l)
+	defer l.expiry.Stop()
+	ticker := time.NewTicker(l.ttl / renewalsPerTTL)
+	defer ticker.Stop()
+	for l.Context().Err() == nil {
+		select {
+		case <-ticker.C:
+			l.renew()
+		case <-l.overdue:
+			l.renew()
+		case <-l.ctx.Done():
+		}
+	}
+	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLeaseLost) {
+		l.client.config.Logger.Warn("skerry: lost a lease", "error", cause)
+		return
+	}
+	l.releaseError = l.deleteEntries(l.listEntries())
+}
+
+func (l *Lease) listEntries() (entries []*gatewaypb.LeasedEntry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, entry := range l.entries {
+		entries = append(entries, &gatewaypb.LeasedEntry{Key: []byte(key), Revision: entry.revision})
+	}
+	return entries
+}
+
+func (l *Lease) renew() {
+	request := &gatewaypb.RenewLeaseRequest{Keyspace: l.client.config.Keyspace, TtlMs: uint32(l.ttl.Milliseconds())}
+	if request.Entries = l.listEntries(); len(request.Entries) == 0 || l.Context().Err() != nil {
+		return
+	}
+	var response gatewaypb.RenewLeaseResponse
+	var sentAt time.Time
+	e, _ := l.client.failOver(l.ctx, 0, func(_ *store, conn *connection) error {
+		ctx, cancel := context.WithTimeout(l.ctx, min(max(l.ttl/renewalsPerTTL, leaseAttemptMin), gatewayAttemptMax))
+		defer cancel()
+		sentAt = time.Now()
+		return conn.Invoke(ctx, gatewayService+"RenewLease", request, &response)
+	})
+	if e != nil {
+		l.end(&Error{Code: ErrLeaseLost, Message: e.Message})
+		return
+	}
+	dropped := map[int]bool{}
+	for _, index := range response.Dropped {
+		dropped[int(index)] = true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.checkExpiryLocked()
+	for i, sent := range request.Entries {
+		switch key := string(sent.Key); {
+		// The entry was written again meanwhile.
+		case l.entries[key].revision != sent.Revision:
+		case dropped[i]:
+			delete(l.entries, key)
+		default:
+			l.entries[key] = leasedEntry{sent.Revision, sentAt.Add(time.Duration(response.ValidForMs) * time.Millisecond)}
+		}
+	}
+	l.safeUntil = time.Time{}
+	for _, entry := range l.entries {
+		l.shortenLocked(entry.safeUntil)
+	}
+}
+
+func (l *Lease) deleteEntries(entries []*gatewaypb.LeasedEntry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+	defer cancel()
+	request := &gatewaypb.ReleaseLeaseRequest{Keyspace: l.client.config.Keyspace, Entries: entries}
+	if e, _ := l.client.callGateway(ctx, "ReleaseLease", request, new(gatewaypb.ReleaseLeaseResponse)); e != nil {
+		e.Message = "the lease was not released, and its entries expire within its TTL: " + e.Message
+		return e
+	}
+	return nil
+}
+
+// beginWrite reserves room for the keys of a write. finish takes its revision, or 0 if it has failed. An entry that
+// a failed write has created anyway expires by itself.
+func (l *Lease) beginWrite(keys []string) (finish func(Revision), _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.checkExpiryLocked(); l.ctx.Err() != nil {
+		const message = "the lease has ended: create a new one and write its entries again"
+		return nil, &Error{Code: ErrFailedPrecondition, Message: message, Details: map[string]string{"reason": "LEASE_OVER"}}
+	}
+	added := 0
+	for _, key := range keys {
+		if _, isKnown := l.entries[key]; !isKnown {
+			added++
+		}
+	}
+	if len(l.entries)+l.adding+added > leaseEntriesMax {
+		// A renewal drops the entries that were deleted, so that a retry can succeed.
+		l.renewSoon()
+		return nil, invalidArgument("lease", "LEASE_FULL", "a lease can have %d entries: use several leases", leaseEntriesMax)
+	}
+	l.adding += added
+	sentAt := time.Now()
+	return func(revision Revision) {
+		l.finishWrite(keys, added, leasedEntry{uint64(revision), sentAt.Add(l.safeFor)})
+	}, nil
+}
+
+func (l *Lease) finishWrite(keys []string, added int, written leasedEntry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.adding -= added; written.revision == 0 {
+		return
+	}
+	if l.ctx.Err() != nil {
+		var late []*gatewaypb.LeasedEntry
+		for _, key := range keys {
+			late = append(late, &gatewaypb.LeasedEntry{Key: []byte(key), Revision: written.revision})
+		}
+		go func() {
+			if err := l.deleteEntries(late); err != nil {
+				l.client.config.Logger.Warn("skerry: a write outlasted its lease", "error", err)
+			}
+		}()
+		return
+	}
+	for _, key := range keys {
+		if l.entries[key].revision < written.revision {
+			l.entries[key] = written
+		}
+	}
+	l.shortenLocked(written.safeUntil)
+	// The response was slow, so a renewal is already due.
+	if time.Until(written.safeUntil) <= l.safeFor-l.ttl/renewalsPerTTL {
+		l.renewSoon()
+	}
+}
+
+func (l *Lease) renewSoon() {
+	select {
+	case l.overdue <- struct{}{}:
+	default:
+	}
+}
+
+// leasedKeys has the lease of each encoded key that a write attaches to one.
+type leasedKeys map[string]*Lease
+
+func (k leasedKeys) record(m mutation) {
+	if m.lease == nil {
+		delete(k, string(m.Key))
+	} else {
+		k[string(m.Key)] = m.lease
+	}
+}
+
+// beginWrite calls [Lease.beginWrite] for each of the leases.
+func (k leasedKeys) beginWrite(c *Client) (finish func(Revision), _ error) {
+	byLease := map[*Lease][]string{}
+	for key, lease := range k {
+		if lease.client != c {
+			return nil, invalidArgument("lease", "OTHER_CLIENT", "a write can use only the leases of its own client")
+		}
+		byLease[lease] = append(byLease[lease], key)
+	}
+	var begun []func(Revision)
+	finish = func(revision Revision) {
+		for _, finishOne := range begun {
+			finishOne(revision)
+		}
+	}
+	for lease, keys := range byLease {
+		finishOne, err := lease.beginWrite(keys)
+		if err != nil {
+			finish(0)
+			return nil, err
+		}
+		begun = append(begun, finishOne)
+	}
+	return finish, nil
+}

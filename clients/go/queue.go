@@ -1,0 +1,107 @@
+package skerry
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"time"
+
+	"skerry/internal/pb/gatewaypb"
+)
+
+// Queue is a durable queue with at-least-once delivery. It needs no setup. Queues have their own namespace, which
+// they share with the other clients.
+type Queue struct {
+	client *Client
+	name   []byte
+	// err says why the name is invalid. Every call returns it.
+	err error
+}
+
+// Queue returns the queue with this name. A string is the same name as the tuple with that one part.
+func (c *Client) Queue(name Key) *Queue {
+	encoded, err := appendKey(nil, name)
+	return &Queue{c, encoded, err}
+}
+
+// DeadLetters returns the queue that by default receives the messages that have no attempts left.
+func (q *Queue) DeadLetters() *Queue {
+	if q.err != nil {
+		return q
+	}
+	name := decodeKey(q.name)
+	if parts, isTuple := name.(Tuple); isTuple {
+		return q.client.Queue(append(parts, "dead"))
+	}
+	return q.client.Queue(Tuple{name, "dead"})
+}
+
+// EnqueueOption changes how a message is enqueued.
+type EnqueueOption struct{ delay time.Duration }
+
+// Delay keeps a message from being delivered for this long.
+func Delay(delay time.Duration) EnqueueOption { return EnqueueOption{delay} }
+
+// Enqueue adds a message of up to 1 MiB, and returns its id. The value is encoded as by [Client.Put]. The retries of
+// one call add the message at most once. [Tx.Enqueue] adds one together with other writes.
+func (q *Queue) Enqueue(ctx context.Context, value any, options ...EnqueueOption) (id string, _ error) {
+	message, err := q.newMessage(value, options)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := q.client.withTimeout(ctx)
+	defer cancel()
+	ctx, cancelRetries := context.WithTimeout(ctx, atomicRetryMax)
+	defer cancelRetries()
+	request := &gatewaypb.EnqueueRequest{Keyspace: q.client.config.Keyspace, IdempotencyKey: rand.Text()}
+	request.Messages = append(request.Messages, message)
+	var response gatewaypb.EnqueueResponse
+	if e, mayBeApplied := q.client.callGateway(ctx, "Enqueue", request, &response); mayBeApplied {
+		return "", afterUncertainAttempt(e)
+	} else if e != nil {
+		return "", e
+	}
+	if len(response.Ids) != 1 {
+		return "", &Error{Code: ErrInternal, Message: "the store did not return the id", MayBeApplied: true}
+	}
+	return response.Ids[0], nil
+}
+
+func (q *Queue) newMessage(value any, options []EnqueueOption) (*gatewaypb.NewMessage, error) {
+	if q.err != nil {
+		return nil, q.err
+	}
+	stored, err := encodeValue(value)
+	if err != nil {
+		return nil, err
+	}
+	message := &gatewaypb.NewMessage{Queue: q.name, Value: bytes.Clone(stored.Bytes), Tag: uint32(stored.Tag)}
+	for _, option := range options {
+		if option.delay < 0 {
+			return nil, invalidArgument("delay", "OUT_OF_RANGE", "the delay must not be negative")
+		}
+		message.DelayMs = uint64(option.delay.Milliseconds())
+	}
+	return message, nil
+}
+
+// Count returns the number of messages, including those that are delayed or being handled.
+func (q *Queue) Count(ctx context.Context) (int64, error) {
+	if q.err != nil {
+		return 0, q.err
+	}
+	var response gatewaypb.CountMessagesResponse
+	request := &gatewaypb.CountMessagesRequest{Keyspace: q.client.config.Keyspace, Queue: q.name}
+	if e, _ := q.client.callGateway(ctx, "CountMessages", request, &response); e != nil {
+		return 0, e
+	}
+	return int64(response.Count), nil
+}
+
+// checkClient rejects a queue that a call of c cannot use.
+func (q *Queue) checkClient(c *Client, field string) error {
+	if q == nil || q.client.config.Keyspace != c.config.Keyspace || q.client.clusterID != c.clusterID {
+		return invalidArgument(field, "WRONG_KEYSPACE", "%s must be a queue of the same keyspace", field)
+	}
+	return q.err
+}
