@@ -106,6 +106,10 @@ const (
 	deadlineMargin        = 100 * time.Millisecond
 	deadlineMarginDivisor = 10
 
+	// resolveAttemptMax is how long one store may take to find the outcome of a commit. It may have to wait for
+	// the locks of that commit, which last 5 seconds.
+	resolveAttemptMax = 7 * time.Second
+
 	visibilityTimeoutDefault = 30 * time.Second
 	// A consumer shows that it is alive this many times per visibility timeout.
 	confirmationsPerVisibilityTimeout = 4

@@ -90,6 +90,9 @@ type transaction struct {
 	declared []byte
 	// selfConflict is the first attempt that wrote, through the client, a key that it had read.
 	selfConflict atomic.Pointer[ReadTx]
+	// id and storeID belong to the current stream.
+	id      string
+	storeID uint64
 	// result is what the call returns, once runAt has returned nil.
 	result error
 }
@@ -104,7 +107,7 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	defer cancelRetries()
 	defer context.AfterFunc(c.ctx, cancel)()
 	t := &transaction{client: c, body: body, declared: declared}
-	if e, _ := c.failOver(ctx, 0, func(_ *store, conn *connection) error { return t.runAt(ctx, conn) }); e != nil {
+	if e, _ := c.failOver(ctx, 0, func(target *store, conn *connection) error { return t.runAt(ctx, target, conn) }); e != nil {
 		e.MayBeApplied = false
 		return e
 	}
@@ -112,11 +115,12 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 }
 
 // runAt runs attempts at one store. If it returns an error, nothing was written, and another store may be tried.
-func (t *transaction) runAt(ctx context.Context, conn *connection) error {
+func (t *transaction) runAt(ctx context.Context, target *store, conn *connection) error {
 	deadline, _ := ctx.Deadline()
 	left := time.Until(deadline)
 	begin := &gatewaypb.BeginTransaction{Keyspace: t.client.config.Keyspace, TransactionId: rand.Text(), HeartbeatMs: heartbeatMs}
 	begin.TimeoutMs = uint32(max(1, (left - min(deadlineMargin, left/deadlineMarginDivisor)).Milliseconds()))
+	t.id, t.storeID = begin.TransactionId, target.id
 	if t.declared != nil {
 		begin.Keys = [][]byte{t.declared}
 	}
@@ -136,7 +140,7 @@ func (t *transaction) runAt(ctx context.Context, conn *connection) error {
 	}()
 	err = stream.receive(response)
 	for err == nil && response.GetAttempt() != nil {
-		response, err = t.attempt(ctx, newTx(t, stream, response.GetAttempt()), begin.TransactionId)
+		response, err = t.attempt(ctx, newTx(t, stream, response.GetAttempt()))
 	}
 	// The store's deadline is that of the call, so no time is left for another store.
 	if err != nil && gatewayError(err).Code == ErrDeadlineExceeded {
@@ -148,7 +152,7 @@ func (t *transaction) runAt(ctx context.Context, conn *connection) error {
 }
 
 // attempt calls the function once. It returns the request for the next attempt, or sets the result.
-func (t *transaction) attempt(ctx context.Context, tx *Tx, id string) (*gatewaypb.TransactionResponse, error) {
+func (t *transaction) attempt(ctx context.Context, tx *Tx) (*gatewaypb.TransactionResponse, error) {
 	bodyError := tx.run(ctx, t.body)
 	if tx.misuse != nil {
 		t.result = tx.misuse
@@ -174,7 +178,7 @@ func (t *transaction) attempt(ctx context.Context, tx *Tx, id string) (*gatewayp
 	request.Request = &gatewaypb.TransactionRequest_Commit{Commit: true}
 	response, err := tx.exchange(request)
 	if err != nil && tx.hasWritten && gatewayError(err).MayBeApplied {
-		revision, err = t.resolve(ctx, id, gatewayError(err))
+		revision, err = t.resolve(ctx, gatewayError(err))
 		return nil, err
 	}
 	revision = response.GetCommitted().GetRevision()
@@ -183,10 +187,15 @@ func (t *transaction) attempt(ctx context.Context, tx *Tx, id string) (*gatewayp
 
 // resolve determines the outcome of a commit whose response was lost. It returns an error only if the transaction
 // has not committed and no longer can.
-func (t *transaction) resolve(ctx context.Context, id string, failure *Error) (revision uint64, _ error) {
+func (t *transaction) resolve(ctx context.Context, failure *Error) (revision uint64, _ error) {
 	var outcome gatewaypb.ResolveTransactionResponse
-	request := &gatewaypb.ResolveTransactionRequest{Keyspace: t.client.config.Keyspace, TransactionId: id}
-	if e, _ := t.client.callGateway(ctx, "ResolveTransaction", request, &outcome); e != nil {
+	request := &gatewaypb.ResolveTransactionRequest{Keyspace: t.client.config.Keyspace, TransactionId: t.id}
+	e, _ := t.client.failOver(ctx, t.storeID, func(_ *store, conn *connection) error {
+		ctx, cancel := context.WithTimeout(ctx, resolveAttemptMax)
+		defer cancel()
+		return conn.Invoke(ctx, gatewayService+"ResolveTransaction", request, &outcome)
+	})
+	if e != nil {
 		t.result = afterUncertainAttempt(e)
 	} else if !outcome.Committed {
 		return 0, &Error{Code: "STORE_UNAVAILABLE", Message: "the commit failed: " + failure.Message, Retryable: true}
