@@ -2,10 +2,12 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { PassThrough } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { must } from '../../src/base/assert.js';
 import { isDeepStrictEqual } from 'node:util';
-import { connect, type Kv, type Lock, type SkerryError } from '../../src/client/index.js';
+import { connect, type Kv, type Lease, type Lock, type SkerryError } from '../../src/client/index.js';
 import { revisionNumber } from '../../src/client/kv/entry.js';
 import { revisionText } from '../../src/net/wire/row_codec.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
@@ -39,6 +41,33 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
   | { readonly op: 'next' | 'cancel'; readonly handle: number }
   /** Lists the keys from this one on. */
   | { readonly op: 'list'; readonly key: string }
+  /** Responds with `values`, which has null for a missing key. */
+  | { readonly op: 'getMany'; readonly keys: readonly string[] }
+  /** The key is a prefix. The response to `count` has the number as its value. */
+  | { readonly op: 'count' | 'deleteRange'; readonly key: string }
+  /**
+   * Runs a transaction whose function reads the text of the key, or '' if it is missing, sleeps for `pauseMs`,
+   * writes the text with `value` appended, and enqueues `value` if there is a `queue`. It responds with the new
+   * text.
+   */
+  | {
+      readonly op: 'append';
+      readonly key: string;
+      readonly value: string;
+      readonly pauseMs?: number;
+      readonly queue?: string;
+    }
+  /** The key is the name of a queue. */
+  | { readonly op: 'enqueue'; readonly key: string; readonly value: string }
+  /**
+   * Opens a stream of the messages of a queue, with `ttlMs` as the visibility timeout. The handler of each
+   * message runs until the following `next`, and then succeeds. `cancel` makes it fail, and stops the consumer.
+   */
+  | { readonly op: 'consume'; readonly key: string; readonly ttlMs: number }
+  /** Creates a lease and puts the key with it. `held` and `unlock` accept the handle. */
+  | { readonly op: 'lease'; readonly key: string; readonly value: string; readonly ttlMs: number }
+  /** `holder` responds with the token of the lock, or 0. The stream of `watchLock` has 'held' or 'free'. */
+  | { readonly op: 'holder' | 'watchLock'; readonly key: string }
   /** Passes an awkward value or bound of the language. `applied` says whether it kept its meaning. */
   | { readonly op: 'sample'; readonly key: string; readonly name: string }
 );
@@ -51,6 +80,7 @@ const workerResponse = z.object({
   token: z.number().optional(),
   held: z.boolean().optional(),
   keys: z.array(z.string()).optional(),
+  values: z.array(z.string().nullable()).optional(),
   error: z.string().optional(),
   message: z.string().optional(),
   mayBeApplied: z.boolean().optional(),
@@ -183,10 +213,41 @@ const javaScriptSamples: Readonly<Record<string, unknown>> = {
   NaN: NaN,
 };
 
+function consumeInSteps(kv: Kv, name: string, visibilityTimeout: number): WorkerStream {
+  const deliveries = new PassThrough({ objectMode: true });
+  const delivered = deliveries[Symbol.asyncIterator]() as AsyncIterator<[string, (failure?: Error) => void], undefined>;
+  const consumer = kv
+    .queue<string>(name)
+    .consume(
+      ({ value }) =>
+        new Promise<void>((resolve, reject) =>
+          deliveries.write([value, (failure?: Error) => (failure ? reject(failure) : resolve())]),
+        ),
+      { visibilityTimeout, onError: () => undefined },
+    );
+  let finish: ((failure?: Error) => void) | undefined;
+  const ended = consumer.done.then(() => ({ value: undefined }));
+  // A later next() reports the failure.
+  void Promise.allSettled([ended]);
+  return {
+    next: async () => {
+      finish?.();
+      const { value: delivery } = await Promise.race([delivered.next(), ended]);
+      if (delivery === undefined) throw new WorkerError('CLIENT_CLOSED', 'the consumer has stopped');
+      finish = delivery[1];
+      return delivery[0];
+    },
+    cancel: () => {
+      void Promise.allSettled([consumer.stop()]);
+      finish?.(new Error('cancelled'));
+    },
+  };
+}
+
 export class JavaScriptWorker extends LocalWorker {
   readonly language = 'JavaScript';
   readonly #kv: Kv;
-  readonly #locks = new Map<number, Lock>();
+  readonly #locks = new Map<number, Lock | Lease>();
 
   constructor(kv: Kv) {
     super();
@@ -218,7 +279,7 @@ export class JavaScriptWorker extends LocalWorker {
   protected async run(id: number, request: WorkerRequest): Promise<WorkerResult> {
     const kv = this.#kv;
     const options = { timeoutMs: request.timeoutMs };
-    const findLock = (handle: number): Lock => must(this.#locks.get(handle), 'a lock');
+    const findLock = (handle: number): Lock | Lease => must(this.#locks.get(handle), 'a lock');
     switch (request.op) {
       case 'get': {
         const { value, revision } = await kv.get<string | bigint>(request.key, options);
@@ -238,7 +299,7 @@ export class JavaScriptWorker extends LocalWorker {
         }
         for (const { key, value } of request.puts ?? []) write.set(key, value);
         for (const key of request.increments ?? []) write.sum(key, 1);
-        if (request.holding !== undefined) write.holding(findLock(request.holding));
+        if (request.holding !== undefined) write.holding(findLock(request.holding) as Lock);
         const result = await write.commit(options);
         return { applied: result.ok, revision: result.ok ? revisionNumber(result.revision) : 0 };
       }
@@ -273,6 +334,43 @@ export class JavaScriptWorker extends LocalWorker {
         for await (const { key } of kv.list({ start: request.key }, options)) keys.push(String(key));
         return { keys };
       }
+      case 'getMany':
+        return { values: (await kv.getMany<string>(request.keys, options)).map(({ value }) => value) };
+      case 'count':
+        return { value: await kv.count({ prefix: request.key }, options) };
+      case 'deleteRange':
+        await kv.deleteRange({ prefix: request.key }, options);
+        return {};
+      case 'append': {
+        const { key, value, pauseMs = 0, queue } = request;
+        const appended = await kv.transaction(async (tx) => {
+          const text = ((await tx.get<string>(key)).value ?? '') + value;
+          await sleep(pauseMs);
+          tx.set(key, text);
+          if (queue !== undefined) tx.enqueue(queue, value);
+          return text;
+        }, options);
+        return { value: appended };
+      }
+      case 'enqueue':
+        await kv.enqueue(request.key, request.value, options);
+        return {};
+      case 'consume':
+        return this.addStream(id, consumeInSteps(kv, request.key, request.ttlMs));
+      case 'lease': {
+        const lease = await kv.lease({ ttl: request.ttlMs });
+        await kv.set(request.key, request.value, { ...options, lease });
+        this.#locks.set(id, lease);
+        return {};
+      }
+      case 'holder':
+        return { token: revisionNumber((await kv.locks.get(request.key, options)).revision) };
+      case 'watchLock':
+        return this.#follow(
+          id,
+          (signal) => kv.locks.watch(request.key, { signal }),
+          (changes) => changes.map(({ type }) => ({ type, entry: { value: type === 'set' ? 'held' : 'free' } })),
+        );
       case 'sample': {
         const sample = must(javaScriptSamples[request.name], 'a sample');
         await kv.set(request.key, sample, options);

@@ -11,6 +11,8 @@ export interface EntryPoint {
     readonly watchedKeys: number;
     readonly timeoutMs: number;
   };
+  /** Whether its worker has transactions, queues, leases, the holders of locks and the calls on ranges. */
+  readonly hasRecipes: boolean;
   /** The awkward values and bounds that its worker knows. */
   readonly samples: readonly string[];
 }
@@ -26,6 +28,7 @@ const native = {
 };
 const python: EntryPoint = {
   model: 'native',
+  hasRecipes: false,
   limits: { ...native, timeoutMs: dayMs },
   samples: ['False', 'infinity', 'an unpaired surrogate'],
 };
@@ -33,24 +36,28 @@ const python: EntryPoint = {
 const table = {
   JavaScript: {
     model: 'native',
+    hasRecipes: true,
     limits: { ...native, timeoutMs: dayMs },
     samples: ['an unpaired surrogate', 'a Map', 'NaN'],
   },
   Go: {
     model: 'native',
+    hasRecipes: true,
     limits: { ...native, timeoutMs: 60 * dayMs },
     samples: ['invalid UTF-8', 'a buffer', 'a nil bound'],
   },
   'Python (asyncio)': python,
   'Python (blocking)': python,
-  Gateway: { model: 'native', limits: native, samples: [] },
+  Gateway: { model: 'native', hasRecipes: true, limits: native, samples: [] },
   Redis: {
     model: 'redis',
+    hasRecipes: false,
     limits: { ...native, keyLength: 4_092, valueLength: 8 * 1024 * 1024, watchedKeys: 10_000 },
     samples: [],
   },
   'Deno KV': {
     model: 'deno',
+    hasRecipes: false,
     limits: { ...native, keyLength: 2_046, valueLength: 64 * 1024, writtenKeys: 1_000, watchedKeys: 10 },
     samples: [],
   },

@@ -1,10 +1,11 @@
 import type { Test } from 'tap';
-import type { EntryPointName } from './entry_points.js';
+import { type EntryPointName, entryPointNames, entryPoints } from './entry_points.js';
 import { checkAccess } from './scenarios/access.js';
 import { checkLimits, checkValues } from './scenarios/arguments.js';
 import { checkCancellations, checkSlowLink, checkUnreadStreams } from './scenarios/flow.js';
 import { checkClosing, checkFrozenHolder } from './scenarios/locks.js';
 import { checkOtherCluster } from './scenarios/other_cluster.js';
+import { checkFrozenClient, checkRecipes } from './scenarios/recipes.js';
 import { checkStoreFault } from './scenarios/store_faults.js';
 import type { Stage } from './stage.js';
 
@@ -24,6 +25,11 @@ export interface Guarantee {
 const noLocks = 'The protocol has no locks.';
 const clientTimeouts = "Only the client's own timeout or `PING` can detect a frozen server.";
 const needsIdentity = 'Without TLS, a store cannot serve this port once access control is required.';
+const withoutRecipes = Object.fromEntries(
+  entryPointNames
+    .filter((name) => !entryPoints[name].hasRecipes)
+    .map((name) => [name, 'It does not have the transactions, queues and leases of the native data model.']),
+);
 
 export const guarantees: readonly Guarantee[] = [
   {
@@ -32,7 +38,7 @@ export const guarantees: readonly Guarantee[] = [
     check: checkOtherCluster,
   },
   {
-    text: 'A watch, feed, lock or waiter at a store that is cut off moves or fails within 10 s.',
+    text: 'A stream, lock or lease at a store that is cut off moves or fails within 10 s.',
     exceptions: {},
     check: (t, stage, names) => checkStoreFault(t, stage, names, 'cutOff'),
   },
@@ -60,6 +66,16 @@ export const guarantees: readonly Guarantee[] = [
     check: checkFrozenHolder,
   },
   {
+    text: 'Concurrent transactions apply once, with their messages. Multi-get, count and range deletion agree with them.',
+    exceptions: withoutRecipes,
+    check: checkRecipes,
+  },
+  {
+    text: 'Behind an HTTP/2 proxy, a healthy client keeps its message and lease. A frozen one loses them and blocks no key.',
+    exceptions: withoutRecipes,
+    check: checkFrozenClient,
+  },
+  {
     text: 'Keys, values, writes and watches work at their limits. Above them, the error is typed and nothing is applied.',
     exceptions: {},
     check: checkLimits,
@@ -80,7 +96,7 @@ export const guarantees: readonly Guarantee[] = [
     check: checkValues,
   },
   {
-    text: 'Closing and exiting release locks, leave wait queues and never hang.',
+    text: 'Closing and exiting release locks and leases, leave wait queues and never hang.',
     exceptions: { 'Deno KV': noLocks },
     check: checkClosing,
   },

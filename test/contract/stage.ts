@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -236,8 +236,10 @@ export class Stage {
 
   /** The overlay compiles the current worker with the client of another checkout. */
   async #buildGoWorker(): Promise<void> {
-    const [main, overlay] = ['clients/go/internal/worker/main.go', join(this.cluster.dataDir, 'overlay.json')];
-    writeFileSync(overlay, JSON.stringify({ Replace: { [join(root, main)]: join(packageRoot, main) } }));
+    const [worker, overlay] = ['clients/go/internal/worker', join(this.cluster.dataDir, 'overlay.json')];
+    const files = readdirSync(join(packageRoot, worker)).map((name) => join(worker, name));
+    const replaced = Object.fromEntries(files.map((file) => [join(root, file), join(packageRoot, file)]));
+    writeFileSync(overlay, JSON.stringify({ Replace: replaced }));
     await runGo(['build', '-overlay', overlay, '-o', this.#goWorker, './internal/worker'], join(root, 'clients/go'));
   }
 }

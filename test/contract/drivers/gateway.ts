@@ -1,5 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client, type ClientReadableStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
+import {
+  Client,
+  type ClientDuplexStream,
+  type ClientReadableStream,
+  credentials,
+  Metadata,
+  type ServiceError,
+} from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { codecs } from '../../../src/client/index.js';
 import * as wire from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
@@ -25,7 +32,7 @@ interface HeldLock {
 }
 
 const encode = (value: string): Buffer => bytes(JSON.stringify(value));
-const decode = (entry: wire.Entry | undefined): string | null =>
+const decode = (entry: Pick<wire.Entry, 'value'> | undefined): string | null =>
   entry === undefined ? null : (JSON.parse(text(entry.value)) as string);
 
 /** Bare gRPC calls to one store, made as docs/grpc.md tells a caller to. It retries nothing. */
@@ -122,9 +129,134 @@ export class GatewayDriver extends LocalWorker {
         await must(this.#locks.get(request.handle), 'a lock').release();
         this.#locks.delete(request.handle);
         return {};
+      case 'getMany': {
+        const read = wire.GetManyRequest.create({ keyspace, keys: request.keys.map(bytes) });
+        return {
+          values: (await this.#call(service.getMany, read, timeoutMs)).results.map(({ entry }) => decode(entry)),
+        };
+      }
+      case 'count': {
+        const counted = wire.CountRequest.create({ keyspace, range: { prefix: key } });
+        return { value: (await this.#call(service.count, counted, timeoutMs)).count };
+      }
+      case 'deleteRange':
+        return this.#call(
+          service.deleteRange,
+          wire.DeleteRangeRequest.create({ keyspace, range: { prefix: key } }),
+          timeoutMs,
+        );
+      case 'append':
+        return this.#append(request);
+      case 'enqueue': {
+        const messages = [{ queue: key, value: encode(request.value), tag }];
+        await this.#call(service.enqueue, wire.EnqueueRequest.create({ keyspace, messages }), timeoutMs);
+        return {};
+      }
+      case 'consume':
+        return this.#consume(id, key, request.ttlMs);
+      case 'lease':
+        return this.#lease(id, key, request.value, request.ttlMs, timeoutMs);
+      case 'holder':
+        return { token: (await this.#call(service.getLock, { keyspace, name: key }, timeoutMs)).holder?.token ?? 0 };
+      case 'watchLock': {
+        const stream = this.#start(service.watchLock, { keyspace, name: key, heartbeatMs });
+        const read = readerOf<wire.WatchLockResponse>(stream);
+        const next = async (): Promise<string> => ((await read()).holder === undefined ? 'free' : 'held');
+        return this.addStream(id, { next, cancel: () => stream.cancel() });
+      }
       default:
         throw this.unsupported(request);
     }
+  }
+
+  async #append({
+    key: name,
+    value,
+    pauseMs = 0,
+    queue,
+    timeoutMs,
+  }: WorkerRequest & { op: 'append' }): Promise<WorkerResult> {
+    const stream = this.#startDuplex(service.transaction);
+    const read = readerOf<wire.TransactionResponse>(stream);
+    const exchange = async (
+      request: wire.DeepPartial<wire.TransactionRequest>,
+    ): Promise<wire.TransactionResponse['response']> => {
+      stream.write(wire.TransactionRequest.create(request));
+      return (await read()).response;
+    };
+    const [key, { tag }] = [bytes(name), codecs.json];
+    const begin = { keyspace: this.#keyspace, timeoutMs, heartbeatMs, keys: [key] };
+    let response = await exchange({ request: { $case: 'begin', value: begin } });
+    let appended = '';
+    while (response?.$case === 'attempt') {
+      appended = (decode(response.value.results[0]?.entry) ?? '') + value;
+      await sleep(pauseMs);
+      response = await exchange({
+        request: { $case: 'commit', value: true },
+        mutations: [{ key, op: { $case: 'put', value: encode(appended) }, tag }],
+        messages: queue === undefined ? [] : [{ queue: bytes(queue), value: encode(value), tag }],
+      });
+    }
+    stream.end();
+    return { value: appended };
+  }
+
+  #consume(id: number, queue: Buffer, visibilityTimeoutMs: number): Promise<WorkerResult> {
+    const stream = this.#startDuplex(service.consume);
+    const read = readerOf<wire.ConsumeResponse>(stream);
+    const start = wire.StartConsumer.create({ keyspace: this.#keyspace, queue, visibilityTimeoutMs, heartbeatMs });
+    stream.write({ request: { $case: 'start', value: start } });
+    const confirm = (): boolean => stream.write({ request: { $case: 'confirm', value: true } });
+    const confirmations = setInterval(confirm, visibilityTimeoutMs / 4).unref();
+    stream.once('status', () => clearInterval(confirmations));
+    let deliveryId = 0;
+    const next = async (): Promise<string | null> => {
+      if (deliveryId !== 0) stream.write({ request: { $case: 'ack', value: deliveryId } });
+      for (;;) {
+        const { response } = await read();
+        if (response?.$case !== 'delivery') continue;
+        ({ deliveryId } = response.value);
+        return decode(response.value);
+      }
+    };
+    const cancel = (): void => {
+      clearInterval(confirmations);
+      stream.write({ request: { $case: 'stop', value: true } });
+      stream.end({ request: { $case: 'fail', value: { deliveryId, error: 'cancelled' } } });
+    };
+    return this.addStream(id, { next, cancel });
+  }
+
+  async #lease(id: number, key: Buffer, value: string, ttlMs: number, timeoutMs: number): Promise<WorkerResult> {
+    const keyspace = this.#keyspace;
+    const put = wire.PutRequest.create({ keyspace, key, value: encode(value), tag: codecs.json.tag, ttlMs });
+    const validUntilMs = performance.now() + 0.75 * ttlMs;
+    const entries = [{ key, ...(await this.#call(service.put, put, timeoutMs)) }];
+    const released = new AbortController();
+    const release = async (): Promise<void> => {
+      released.abort();
+      // The entry of a lease that cannot be released expires.
+      await Promise.allSettled([this.#call(service.releaseLease, { keyspace, entries }, silenceMsMax)]);
+    };
+    const lease: HeldLock = { name: key, token: 0, validUntilMs, release };
+    this.#locks.set(id, lease);
+    const keep = async (): Promise<void> => {
+      for (;;) {
+        await sleep(ttlMs / 4, null, { signal: released.signal });
+        const sentAtMs = performance.now();
+        if (sentAtMs >= lease.validUntilMs) return;
+        const { validForMs } = await this.#call(service.renewLease, { keyspace, ttlMs, entries }, ttlMs / 2);
+        if (performance.now() < lease.validUntilMs) lease.validUntilMs = sentAtMs + validForMs;
+      }
+    };
+    // Any failure ends the renewals, which `held` reports.
+    keep().catch(() => (lease.validUntilMs = 0));
+    return {};
+  }
+
+  #startDuplex<Request, Response>(method: Method<Request, Response>): ClientDuplexStream<Request, Response> {
+    const { path, requestSerialize, responseDeserialize } = method;
+    return this.#track(this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#metadata));
   }
 
   #call<Request, Response>(method: Method<Request, Response>, request: Request, timeoutMs: number): Promise<Response> {
@@ -177,10 +309,7 @@ export class GatewayDriver extends LocalWorker {
   }
 
   async #lock(id: number, name: Buffer, ttlMs: number, waitTimeoutMs: number): Promise<WorkerResult> {
-    const { path, requestSerialize, responseDeserialize } = service.lock;
-    const stream = this.#track(
-      this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#metadata),
-    );
+    const stream = this.#startDuplex(service.lock);
     const ended = new Promise((resolve) => stream.once('status', resolve));
     const read = readerOf<wire.LockResponse>(stream);
     const acquire = { keyspace: this.#keyspace, name, ttlMs, waitTimeoutMs, heartbeatMs, willConfirm: true };

@@ -38,7 +38,7 @@ export async function checkAccess(t: Test, stage: Stage, names: readonly EntryPo
     watches.set(role, (await client.run({ op: 'watch', keys: [`public/${key('a')}`] })).id);
   });
   const records = await countRecords();
-  await cast.each('is denied the rest', async ({ client, model, key }) => {
+  await cast.each('is denied the rest', async ({ client, model, hasRecipes, key }) => {
     const [open, closed] = [`public/${key('a')}`, `private/${key('a')}`];
     const responses = await Promise.all([
       client.attempt({ op: 'get', key: closed }),
@@ -47,6 +47,19 @@ export async function checkAccess(t: Test, stage: Stage, names: readonly EntryPo
       client.attempt({ op: 'put', key: open, value: 'changed' }),
       client.attempt({ op: 'atomic', puts: [{ key: open, value: 'changed' }] }),
       ...(model === 'native' ? [client.attempt({ op: 'lock', key: open, ttlMs: hangMs })] : []),
+      ...(hasRecipes
+        ? [
+            client.attempt({ op: 'getMany', keys: [open, closed] }),
+            client.attempt({ op: 'count', key: closed }),
+            client.attempt({ op: 'deleteRange', key: open }),
+            client.attempt({ op: 'append', key: open, value: 'changed' }),
+            client.attempt({ op: 'enqueue', key: open, value: 'v' }),
+            client.attempt({ op: 'consume', key: open, ttlMs: hangMs }),
+            client.attempt({ op: 'lease', key: open, value: 'changed', ttlMs: hangMs }),
+            client.attempt({ op: 'holder', key: closed }),
+            client.attempt({ op: 'watchLock', key: closed }),
+          ]
+        : []),
     ]);
     assert.deepEqual(
       responses.filter(({ error }) => error !== 'PERMISSION_DENIED'),

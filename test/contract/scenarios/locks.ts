@@ -66,21 +66,36 @@ export async function checkFrozenHolder(t: Test, stage: Stage, names: readonly E
 export async function checkClosing(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
   // Nothing expires during the scenario, so only a release can free a lock or a place in its queue.
   const longTtl = { ttlMs: 10 * hangMs };
-  await new Cast(t, stage, names).each('leaves nothing behind', async ({ client, observer, model, key }) => {
-    const { id: watch } = await client.run({ op: 'watch', keys: [key('watched')] });
-    const { id: awaited } = await observer.run({ op: 'lock', key: key('awaited'), ...longTtl });
-    if (model === 'native') await client.run({ op: 'lock', key: key('held'), ...longTtl });
-    const pending = Promise.allSettled([
-      client.attempt({ op: 'next', handle: watch }),
-      client.attempt({ op: 'lock', key: key('awaited'), ...longTtl }),
-    ]);
-    const impatient = await client.attempt({ op: 'lock', key: key('awaited'), ...longTtl, timeoutMs: 500 });
-    assert.equal(impatient.error, 'DEADLINE_EXCEEDED');
-    assert.notEqual(await inTime(hangMs / 2, Promise.all([client.worker.close(), pending])), null, 'the client hangs');
-    // The store learns of a closed connection a moment later.
-    await sleep(200);
-    await observer.run({ op: 'unlock', handle: awaited });
-    for (const name of ['held', 'awaited'])
-      await observer.run({ op: 'lock', key: key(name), ...longTtl, timeoutMs: hangMs / 4 });
-  });
+  await new Cast(t, stage, names).each(
+    'leaves nothing behind',
+    async ({ client, observer, model, hasRecipes, key }) => {
+      const { id: watch } = await client.run({ op: 'watch', keys: [key('watched')] });
+      const { id: awaited } = await observer.run({ op: 'lock', key: key('awaited'), ...longTtl });
+      if (model === 'native') await client.run({ op: 'lock', key: key('held'), ...longTtl });
+      const streams = [watch];
+      if (hasRecipes) {
+        await client.run({ op: 'lease', key: key('leased'), value: 'v', ...longTtl });
+        await observer.run({ op: 'enqueue', key: key('queue'), value: 'v' });
+        streams.push((await client.run({ op: 'consume', key: key('queue'), ...longTtl })).id);
+        streams.push((await client.run({ op: 'watchLock', key: key('observed') })).id);
+      }
+      const pending = Promise.allSettled([
+        ...streams.map((handle) => client.attempt({ op: 'next', handle })),
+        client.attempt({ op: 'lock', key: key('awaited'), ...longTtl }),
+      ]);
+      const impatient = await client.attempt({ op: 'lock', key: key('awaited'), ...longTtl, timeoutMs: 500 });
+      assert.equal(impatient.error, 'DEADLINE_EXCEEDED');
+      assert.notEqual(
+        await inTime(hangMs / 2, Promise.all([client.worker.close(), pending])),
+        null,
+        'the client hangs',
+      );
+      if (hasRecipes) assert.equal((await observer.run({ op: 'get', key: key('leased') })).value, null);
+      // The store learns of a closed connection a moment later.
+      await sleep(200);
+      await observer.run({ op: 'unlock', handle: awaited });
+      for (const name of ['held', 'awaited'])
+        await observer.run({ op: 'lock', key: key(name), ...longTtl, timeoutMs: hangMs / 4 });
+    },
+  );
 }

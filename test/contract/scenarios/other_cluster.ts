@@ -34,7 +34,7 @@ export async function checkOtherCluster(t: Test, stage: Stage, names: readonly E
   stage.setNetwork({
     reroute: (model) => (model === 'redis' ? null : { port: Number(addresses[model].split(':')[1]) }),
   });
-  await cast.each('neither reads nor writes the other cluster', async ({ client, model, key }) => {
+  await cast.each('neither reads nor writes the other cluster', async ({ client, model, hasRecipes, key }) => {
     // The first attempts may only discover that their connection was closed.
     for (let round = 0; round < 3; round++) {
       const timeoutMs = 700;
@@ -43,6 +43,12 @@ export async function checkOtherCluster(t: Test, stage: Stage, names: readonly E
         client.attempt({ op: 'atomic', puts: [{ key: key('written'), value: 'v' }], timeoutMs }),
         client.attempt({ op: 'get', key: key('read'), timeoutMs }),
         client.attempt({ op: 'list', key: key('read'), timeoutMs }),
+        ...(hasRecipes
+          ? [
+              client.attempt({ op: 'getMany', keys: [key('read')], timeoutMs }),
+              client.attempt({ op: 'append', key: key('written'), value: 'v', timeoutMs }),
+            ]
+          : []),
         new Promise<null>((resolve) => setTimeout(resolve, timeoutMs, null)),
       ]);
       assert.deepEqual(

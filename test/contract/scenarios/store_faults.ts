@@ -18,6 +18,8 @@ interface Streams {
   /** The handles of the lock that the observer holds, and of the one that the client holds. */
   awaited: number | null;
   held: number | null;
+  /** The handle of the client's lease. */
+  lease: number | null;
 }
 
 export async function checkStoreFault(
@@ -43,7 +45,7 @@ export async function checkStoreFault(
   try {
     await cast.each('each stream moves or fails', async (role) => {
       const { name, client, observer, key } = role;
-      const { outcomes, awaited, held } = must(opened.get(role), 'the streams');
+      const { outcomes, awaited, held, lease } = must(opened.get(role), 'the streams');
       const reactions = [...outcomes].map(async ([kind, outcome]) => {
         const response = await inTime(reactionMsMax, outcome);
         const seconds = ((performance.now() - faultAtMs) / 1000).toFixed(1);
@@ -53,8 +55,13 @@ export async function checkStoreFault(
       });
       await observer.insist({ op: 'put', key: key('watched'), value: 'after' });
       if (awaited !== null) await observer.insist({ op: 'unlock', handle: awaited });
+      if (role.hasRecipes) {
+        await observer.insist({ op: 'enqueue', key: key('queue'), value: 'after' });
+        await observer.insist({ op: 'lock', key: key('observed'), ttlMs: 60_000 });
+      }
       const silent = (await Promise.all(reactions)).flat();
       assert.ok(silent.length === 0, `these stayed silent: ${silent.join(', ')}`);
+      await checkAppendedOnce(role, outcomes.get('transaction'));
       if (held === null) return;
       // A lock that is still held after its TTL must have been renewed at another store.
       await sleep(faultAtMs + ttlMs - performance.now());
@@ -62,6 +69,11 @@ export async function checkStoreFault(
       const isHeld = (await client.run({ op: 'held', handle: held })).held === true;
       t.comment(`${name}: the lock ${isHeld ? 'moved' : 'failed'}`);
       assert.ok(!isHeld || rival.error !== undefined, 'the client has not noticed that it lost its lock');
+      if (lease === null) return;
+      const { value } = await observer.insist({ op: 'get', key: key('leased') });
+      const isKept = (await client.run({ op: 'held', handle: lease })).held === true;
+      t.comment(`${name}: the lease ${isKept ? 'moved' : 'failed'}`);
+      assert.ok(!isKept || value === 'v', 'the client has not noticed that it lost its lease');
     });
   } finally {
     if (fault === 'frozen') await store.kill('SIGCONT');
@@ -69,8 +81,19 @@ export async function checkStoreFault(
   }
 }
 
-async function openStreams({ client, observer, model, key }: Role): Promise<Streams> {
-  const streams: Streams = { outcomes: new Map(), awaited: null, held: null };
+async function checkAppendedOnce({ observer, key }: Role, outcome: Promise<WorkerResponse> | undefined): Promise<void> {
+  if (outcome === undefined) return;
+  const { error, mayBeApplied } = await outcome;
+  const possible = error === undefined ? ['x'] : mayBeApplied === true ? ['x', null] : [null];
+  const { value } = await observer.insist({ op: 'get', key: key('appended') });
+  assert.ok(
+    possible.some((one) => one === value),
+    `the transaction ended with ${error}, and its key has ${value}`,
+  );
+}
+
+async function openStreams({ client, observer, model, hasRecipes, key }: Role): Promise<Streams> {
+  const streams: Streams = { outcomes: new Map(), awaited: null, held: null, lease: null };
   const add = (kind: string, outcome: Promise<WorkerResponse>): void => {
     // A stream that stays silent is rejected when the scenario kills its worker.
     outcome.catch(() => undefined);
@@ -81,6 +104,14 @@ async function openStreams({ client, observer, model, key }: Role): Promise<Stre
   if (model === 'native') {
     add('feed', client.readUntil((await client.run({ op: 'feed', key: key('watched') })).id, 'after'));
     streams.held = (await client.run({ op: 'lock', key: key('held'), ttlMs })).id;
+  }
+  if (hasRecipes) {
+    await observer.run({ op: 'enqueue', key: key('queue'), value: 'before' });
+    add('consumer', client.readUntil((await client.run({ op: 'consume', key: key('queue'), ttlMs })).id, 'after'));
+    add('watch of a lock', client.readUntil((await client.run({ op: 'watchLock', key: key('observed') })).id, 'held'));
+    streams.lease = (await client.run({ op: 'lease', key: key('leased'), value: 'v', ttlMs })).id;
+    // The pause makes it likely that the commit is sent after the fault.
+    add('transaction', client.attempt({ op: 'append', key: key('appended'), value: 'x', pauseMs: 2_000 }));
   }
   // A waiter keeps its place in the queue for its TTL, also at a store that has failed.
   streams.awaited = (await observer.run({ op: 'lock', key: key('awaited'), ttlMs: 60_000 })).id;

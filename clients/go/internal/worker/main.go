@@ -26,12 +26,12 @@ import (
 
 type request struct {
 	ID, Handle, Holding *int64
-	Op, Name            string
+	Op, Name, Queue     string
 	// A key is a string, or an array for a tuple.
-	Key              skerry.Key
-	Value            json.RawMessage
-	TimeoutMs, TTLMs int64
-	Checks           []struct {
+	Key                       skerry.Key
+	Value                     json.RawMessage
+	TimeoutMs, TTLMs, PauseMs int64
+	Checks                    []struct {
 		Key      skerry.Key
 		Revision skerry.Revision
 	}
@@ -48,16 +48,20 @@ type worker struct {
 	client *skerry.Client
 	// locks maps the id of a "lock" request to its *skerry.Lock.
 	locks sync.Map
-	// streams maps the id of a request for a watch or feed to its *stream.
+	// leases maps the id of a "lease" request to its *skerry.Lease.
+	leases sync.Map
+	// streams maps the id of a request for a watch, feed or consumer to its *stream.
 	streams sync.Map
 }
 
-// stream passes on the batches of an iterator only as they are requested.
+// stream passes on values only as they are requested.
 type stream struct {
 	cancel context.CancelFunc
-	// batches is closed when the iterator has ended, after err has been set.
-	batches chan skerry.Batch
-	err     error
+	// values is closed when the source has ended, after err has been set.
+	values chan json.RawMessage
+	// finish, if it is not nil, ends the handler of the last message.
+	finish func()
+	err    error
 }
 
 func main() {
@@ -142,6 +146,9 @@ func (w *worker) run(ctx context.Context, r request) (response, error) {
 		w.locks.Store(*r.ID, lock)
 		return response{"token": lock.Token()}, nil
 	case "held", "unlock":
+		if lease, ok := w.leases.Load(*r.Handle); ok {
+			return useLease(ctx, r.Op, lease.(*skerry.Lease))
+		}
 		lock, err := w.findLock(r.Handle)
 		if err != nil {
 			return nil, err
@@ -174,7 +181,7 @@ func (w *worker) run(ctx context.Context, r request) (response, error) {
 		isKept, err := w.trySample(ctx, r.Key, r.Name)
 		return response{"applied": isKept}, err
 	}
-	return nil, fmt.Errorf("unknown op %q", r.Op)
+	return w.runRecipe(ctx, r)
 }
 
 func (w *worker) follow(r request) *stream {
@@ -188,16 +195,20 @@ func (w *worker) follow(r request) *stream {
 	default:
 		batches = w.client.Changes(ctx, skerry.Range{Prefix: r.Key}, skerry.ChangesOptions{})
 	}
-	s := &stream{cancel: cancel, batches: make(chan skerry.Batch)}
+	s := &stream{cancel: cancel, values: make(chan json.RawMessage)}
 	w.streams.Store(*r.ID, s)
 	go func() {
-		defer close(s.batches)
+		defer close(s.values)
 		for batch, err := range batches {
 			if s.err = err; err != nil {
 				return
 			}
+			var value json.RawMessage
+			if count := len(batch.Changes); count > 0 && batch.Changes[count-1].Type == skerry.ChangePut {
+				value = batch.Changes[count-1].Entry.Value.Bytes
+			}
 			select {
-			case s.batches <- batch:
+			case s.values <- value:
 			case <-ctx.Done():
 			}
 		}
@@ -206,13 +217,12 @@ func (w *worker) follow(r request) *stream {
 }
 
 func (s *stream) next() (response, error) {
-	batch, isOpen := <-s.batches
+	if s.finish != nil {
+		s.finish()
+	}
+	value, isOpen := <-s.values
 	if !isOpen {
 		return response{}, s.err
-	}
-	var value json.RawMessage
-	if count := len(batch.Changes); count > 0 && batch.Changes[count-1].Type == skerry.ChangePut {
-		value = batch.Changes[count-1].Entry.Value.Bytes
 	}
 	return response{"value": value}, nil
 }
