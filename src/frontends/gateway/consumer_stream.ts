@@ -8,7 +8,7 @@ import type { ConsumeOptions, Delivery } from '../../client/recipes/queue/types.
 import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
 import type { GatewayCall } from './gateway_call.js';
 import { backoffStepsMax, streamOpenMs } from './limits.js';
-import { openQueue, type TaggedValue } from './queues.js';
+import { openQueue, type StoredPayload } from './queues.js';
 import { outOfOrderError, readRequest, untilAborted } from './request_reader.js';
 import type { ResponseStream } from './response_stream.js';
 import { checkElementCount, decodeName } from './write_plan.js';
@@ -18,8 +18,9 @@ type Response = NonNullable<wire.ConsumeResponse['response']>;
 /**
  * Runs the client's queue consumer with a handler that is at the other end of a stream.
  *
- * The caller of a stream that has ended may still be working, so its messages are left to expire. An open stream
- * does not show that its caller is alive, because a proxy may be answering the pings. Only requests do.
+ * The caller of a stream that has ended may still be working, so its messages are left to expire. An open
+ * stream does not show that its caller is alive, because a proxy may be answering the pings. Only requests
+ * do.
  */
 export async function consume(call: GatewayCall, responses: ResponseStream, requests: Readable): Promise<void> {
   const first = (await readRequest<wire.ConsumeRequest>(call, requests))?.request;
@@ -87,7 +88,7 @@ class RemoteHandler {
     this.#responses = responses;
   }
 
-  async handle({ id, value: stored, attempt, enqueuedAt, lastError, signal }: Delivery<TaggedValue>): Promise<void> {
+  async handle({ id, value: stored, attempt, enqueuedAt, lastError, signal }: Delivery<StoredPayload>): Promise<void> {
     const deliveryId = ++this.#lastId;
     const settled = new Promise<Error | null>((resolve) => this.#unsettled.set(deliveryId, resolve));
     const expire = (): void => this.send({ $case: 'expired', value: deliveryId });
@@ -114,7 +115,9 @@ class RemoteHandler {
     resolve(failure);
   }
 
-  /** The responses are sent one at a time. Each delivery has at most two, so `concurrency` bounds the backlog. */
+  /**
+   * The responses are sent one at a time. Each delivery has at most two, so `concurrency` bounds the backlog.
+   */
   send(response: Response): void {
     this.#sending = this.#sending
       .then(() => (this.#isClosed ? undefined : this.#responses.send({ response, heartbeat: false })))

@@ -36,7 +36,9 @@ const revealingCodes: ReadonlySet<SkerryErrorCode> = new Set([
 
 /** One call of the service: its caller, its keyspace, its deadline and its cancellation. */
 export class GatewayCall {
-  /** True once a stream has begun to commit. Whatever then ends it must not report that nothing was applied. */
+  /**
+   * True once a stream has begun to commit. Whatever then ends it must not report that nothing was applied.
+   */
   mayHaveWritten = false;
   readonly #options: GatewayOptions;
   readonly #pool: KeyspacePool;

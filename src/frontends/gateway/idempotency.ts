@@ -111,7 +111,10 @@ export function recordCommit(transaction: RawTransaction, key: Buffer): void {
   addRecord(transaction, key, outcomeHeader, outcomes.committed);
 }
 
-/** Reads the outcome of a transaction. If there is none, it records an abort, which a delayed commit will find. */
+/**
+ * Reads the outcome of a transaction. If there is none, it records an abort, which a delayed commit will
+ * find.
+ */
 export async function resolveTransaction(
   call: GatewayCall,
   { keyspace, transactionId }: ResolveTransactionRequest,

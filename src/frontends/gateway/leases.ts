@@ -9,8 +9,8 @@ import { isReserved, reservedKeyError } from './key_selection.js';
 import { checkElementCount } from './write_plan.js';
 
 /**
- * The caller keeps the entries of its lease, and requests each renewal. A frozen caller therefore loses its lease,
- * and the failure of a store costs it only a retry.
+ * The caller keeps the entries of its lease, and requests each renewal. A frozen caller therefore loses its
+ * lease, and the failure of a store costs it only a retry.
  */
 
 export async function renewLease(call: GatewayCall, request: wire.RenewLeaseRequest): Promise<wire.RenewLeaseResponse> {

@@ -47,7 +47,9 @@ export const regularConfirmations = { count: 3, spanShare: 0.25, gapShare: 0.5 }
 /** The keys of a multi-get. They are read in steps, which bounds the memory that large values can take. */
 export const requestKeysMax = 10_000;
 export const readStepKeysMax = 64;
-/** The writes in one request of a transaction, and the messages of an enqueue. They are encoded in one turn. */
+/**
+ * The writes in one request of a transaction, and the messages of an enqueue. They are encoded in one turn.
+ */
 export const requestWritesMax = 1_000;
 /** The keys that a transaction names in advance. Each attempt reads them in one step. */
 export const declaredKeysMax = readStepKeysMax;

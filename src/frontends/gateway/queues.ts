@@ -12,18 +12,18 @@ import { enqueueOnce } from './idempotency.js';
 import { requestWritesMax, tagMax } from './limits.js';
 import { checkElementCount, decodeName } from './write_plan.js';
 
-export interface TaggedValue {
+export interface StoredPayload {
   readonly tag: number;
   readonly value: Buffer;
 }
 
 /** Leaves values in their stored form, because only the callers know their codecs. */
 class StoredValues extends ValueCodec {
-  override encode(value: unknown): TaggedValue {
-    return value as TaggedValue;
+  override encode(value: unknown): StoredPayload {
+    return value as StoredPayload;
   }
 
-  override decode({ tag, value }: TaggedValue): TaggedValue {
+  override decode({ tag, value }: StoredPayload): StoredPayload {
     return { tag, value };
   }
 }
@@ -31,7 +31,7 @@ class StoredValues extends ValueCodec {
 const values = new StoredValues(codecs.bytes, null);
 
 /** Returns a queue of the client whose messages are neither encoded nor decoded. */
-export function openQueue(scope: Scope, name: Key): Queue<TaggedValue> {
+export function openQueue(scope: Scope, name: Key): Queue<StoredPayload> {
   return new Queue({ ...scope, values }, name);
 }
 

@@ -46,7 +46,9 @@ export class ResponseStream {
     });
   }
 
-  /** Counts the data that the stream holds for its caller. One response of it also exists as an encoded copy. */
+  /**
+   * Counts the data that the stream holds for its caller. One response of it also exists as an encoded copy.
+   */
   readonly meter: BufferMeter = (bytes) => {
     if (this.#isClosed) return;
     const before = withCopy(this.#meteredBytes);

@@ -27,7 +27,8 @@ const rollback = new Error('the caller has rolled the transaction back');
 
 /**
  * Runs a transaction whose function is at the other end of a stream. The client's runner retries, queues and
- * commits as for any callback, and ends one that outlasts the deadline. The callback here only relays requests.
+ * commits as for any callback, and ends one that outlasts the deadline. The callback here only relays
+ * requests.
  */
 export async function runTransaction(call: GatewayCall, responses: ResponseStream, requests: Readable): Promise<void> {
   const first = await readRequest<wire.TransactionRequest>(call, requests);
