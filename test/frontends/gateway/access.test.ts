@@ -7,7 +7,7 @@ import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { assertRejects } from '../../support/assertions.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
-import { bytes, Caller, gatewayFor, incrementOf, putOf } from './support.js';
+import { bytes, Caller, gatewayFor, incrementOf, messageOf, putOf, type TransactionStream } from './support.js';
 
 const cluster = await startCluster({ stores: 1 });
 t.teardown(() => cluster.stop());
@@ -46,6 +46,10 @@ t.test('every call needs a known caller', async (t) => {
       ...[() => caller.get('k'), () => caller.put('k', 'v'), () => caller.delete('k'), () => caller.increment('k')],
       ...[() => caller.range(), () => caller.write({}), () => caller.watch({ range: {} }).next()],
       ...[() => caller.changes().next(), () => caller.lock().next()],
+      ...[() => caller.getMany([]), () => caller.count(), () => caller.deleteRange({}), () => caller.resolve('id')],
+      ...[() => caller.transaction(null).next(), () => caller.consume('q').next(), () => caller.enqueue({})],
+      ...[() => caller.countMessages('q'), () => caller.renewLease([]), () => caller.releaseLease([])],
+      ...[() => caller.getLock('l'), () => caller.watchLock('l').next()],
     ];
     for (const call of calls) await assertRejects(t, call, { status: 'UNAUTHENTICATED' });
   }
@@ -74,6 +78,65 @@ t.test('every call needs the grants that it would need at a store', async (t) =>
   await assertRejects(t, reader.lock('own/job').next(), denied('write'));
   await assertRejects(t, owner.lock('other').next(), denied('write'));
   await assertRejects(t, owner.get('own/a', { keyspace: 'missing' }), denied('read'));
+});
+
+t.test('the calls on ranges, queues, leases and holders need their grants', async (t) => {
+  const own = { prefix: bytes('own/') };
+  await assertRejects(t, reader.getMany(['own/a', 'other']), denied('read'));
+  await assertRejects(t, reader.count(), denied('read'));
+  await assertRejects(t, reader.deleteRange({ range: own }), denied('write'));
+  await assertRejects(t, owner.deleteRange({ range: { start: bytes('own/') } }), denied('write'));
+  await writer.deleteRange({ range: own });
+  t.equal(await reader.count({ range: own }), 0);
+
+  await assertRejects(t, owner.enqueue({ messages: [messageOf('own/q', 1), messageOf('other', 1)] }), denied('write'));
+  await writer.enqueue({ messages: [messageOf('own/q', 1)] });
+  t.equal(await reader.countMessages('own/q'), 1);
+  await assertRejects(t, writer.countMessages('own/q'), denied('read'));
+  await assertRejects(t, reader.consume('own/q').next(), denied('write'));
+  await assertRejects(t, writer.consume('own/q').next(), denied('read'));
+  await assertRejects(t, owner.consume('own/q', { deadLetterQueue: bytes('other') }).next(), denied('write'));
+
+  const entries = [{ key: bytes('own/a'), revision: 1 }];
+  for (const method of ['renewLease', 'releaseLease'] as const) {
+    await assertRejects(t, reader[method](entries), denied('write'));
+    await assertRejects(t, writer[method](entries), denied('read'));
+  }
+  await assertRejects(t, owner.getLock('other'), denied('read'));
+  await assertRejects(t, writer.watchLock('own/job').next(), denied('read'));
+});
+
+t.test('each request of a transaction needs its grants', async (t) => {
+  const begin = async (caller: Caller): Promise<TransactionStream> => {
+    const transaction = caller.transaction();
+    await transaction.attempt();
+    return transaction;
+  };
+  await assertRejects(t, reader.transaction({ keys: [bytes('own/a')] }).next(), denied('write'));
+  await assertRejects(t, (await begin(owner)).get(['own/a', 'other']), denied('read'));
+  for (const $case of ['range', 'count'] as const) {
+    await assertRejects(t, (await begin(owner)).send({ $case, value: {} }), denied('read'));
+  }
+  await assertRejects(t, (await begin(reader)).commit({ mutations: [putOf('own/a', 'v')] }), denied('write'));
+  await assertRejects(t, (await begin(owner)).commit({ messages: [messageOf('other', 1)] }), denied('write'));
+  await assertRejects(
+    t,
+    (await begin(owner)).commit({ holding: [{ name: bytes('other'), token: 1 }] }),
+    denied('read'),
+  );
+  await assertRejects(t, reader.resolve('id'), denied('write'));
+
+  users.set('brief', new Permissions({ name: 'brief', number: 9 }, grants(Permission.WRITE, 'own/')));
+  const revoked = await begin(as('brief'));
+  await revoked.send({ $case: 'flush', value: true }, { mutations: [putOf('own/revoked', 'v')] });
+  users.set('brief', new Permissions({ name: 'brief', number: 9 }, grants(Permission.READ, 'own/')));
+  await assertRejects(t, revoked.commit(), denied('write'));
+
+  const committed = owner.transaction({ transactionId: 'same' });
+  await committed.attempt();
+  await committed.commit({ mutations: [putOf('own/a', 'v')] });
+  t.equal((await writer.resolve('same')).committed, false, 'each user has its own transaction ids');
+  t.equal((await owner.resolve('same')).committed, true);
 });
 
 t.test('each user has its own idempotency keys', async (t) => {

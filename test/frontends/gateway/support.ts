@@ -94,6 +94,44 @@ export class LockStream extends Responses<wire.LockResponse> {
   }
 }
 
+/** A stream on which the test sends any requests. */
+export class Duplex<Request, Response> extends Responses<Response> {
+  readonly call: ClientDuplexStream<Request, Response>;
+
+  constructor(call: ClientDuplexStream<Request, Response>) {
+    super(call);
+    this.call = call;
+  }
+
+  /** Sends a request, and returns the next response. */
+  exchange(request: Request): Promise<Response | null> {
+    this.call.write(request);
+    return this.next();
+  }
+}
+
+type TransactionStep = wire.DeepPartial<NonNullable<wire.TransactionRequest['request']>>;
+type TransactionWrites = wire.DeepPartial<Omit<wire.TransactionRequest, 'request'>>;
+
+export class TransactionStream extends Duplex<wire.TransactionRequest, wire.TransactionResponse> {
+  async send(request: TransactionStep, writes: TransactionWrites = {}): Promise<wire.TransactionResponse['response']> {
+    return (await this.exchange(wire.TransactionRequest.create({ request, ...writes })))?.response;
+  }
+
+  /** Returns the response to `begin`. */
+  async attempt(): Promise<wire.TransactionResponse['response']> {
+    return (await this.next())?.response;
+  }
+
+  get(keys: string[], writes?: TransactionWrites): Promise<wire.TransactionResponse['response']> {
+    return this.send({ $case: 'getMany', value: { keys: keys.map(bytes) } }, writes);
+  }
+
+  commit(writes?: TransactionWrites): Promise<wire.TransactionResponse['response']> {
+    return this.send({ $case: 'commit', value: true }, writes);
+  }
+}
+
 interface CallerOptions {
   readonly keyspace?: string;
   readonly token?: string;
@@ -173,6 +211,63 @@ export class Caller {
     return new LockStream(call);
   }
 
+  getMany(keys: string[], rest: Partial<wire.GetManyRequest> = {}): Promise<wire.GetManyResponse> {
+    return this.#call(service.getMany, wire.GetManyRequest.create({ keys: keys.map(bytes), ...rest }));
+  }
+
+  async count(request: wire.DeepPartial<wire.CountRequest> = {}): Promise<number> {
+    return (await this.#call(service.count, wire.CountRequest.create(request))).count;
+  }
+
+  deleteRange(request: wire.DeepPartial<wire.DeleteRangeRequest>): Promise<wire.DeleteRangeResponse> {
+    return this.#call(service.deleteRange, wire.DeleteRangeRequest.create(request));
+  }
+
+  resolve(transactionId: string): Promise<wire.ResolveTransactionResponse> {
+    return this.#call(service.resolveTransaction, { keyspace: '', transactionId });
+  }
+
+  enqueue(request: wire.DeepPartial<wire.EnqueueRequest>): Promise<wire.EnqueueResponse> {
+    return this.#call(service.enqueue, wire.EnqueueRequest.create(request));
+  }
+
+  async countMessages(queue: string | Buffer): Promise<number> {
+    return (await this.#call(service.countMessages, { keyspace: '', queue: Buffer.from(queue) })).count;
+  }
+
+  renewLease(entries: wire.LeasedEntry[], ttlMs = 60_000): Promise<wire.RenewLeaseResponse> {
+    return this.#call(service.renewLease, { keyspace: '', ttlMs, entries });
+  }
+
+  releaseLease(entries: wire.LeasedEntry[]): Promise<wire.ReleaseLeaseResponse> {
+    return this.#call(service.releaseLease, { keyspace: '', entries });
+  }
+
+  getLock(name: string): Promise<wire.GetLockResponse> {
+    return this.#call(service.getLock, { keyspace: '', name: bytes(name) });
+  }
+
+  watchLock(name: string): Responses<wire.WatchLockResponse> {
+    return this.#open(service.watchLock, wire.WatchLockRequest.create({ name: bytes(name) }));
+  }
+
+  /** With null, the stream sends no first request. */
+  transaction(begin: Partial<wire.BeginTransaction> | null = {}): TransactionStream {
+    const { path, requestSerialize, responseDeserialize } = service.transaction;
+    const call = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#metadata);
+    const value = { keyspace: this.#keyspace, timeoutMs: 60_000, ...begin };
+    if (begin !== null) call.write(wire.TransactionRequest.create({ request: { $case: 'begin', value } }));
+    return new TransactionStream(call);
+  }
+
+  consume(queue: string, rest: Partial<wire.StartConsumer> = {}): Duplex<wire.ConsumeRequest, wire.ConsumeResponse> {
+    const { path, requestSerialize, responseDeserialize } = service.consume;
+    const call = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#metadata);
+    const value = wire.StartConsumer.create({ keyspace: this.#keyspace, queue: bytes(queue), ...rest });
+    call.write({ request: { $case: 'start', value } });
+    return new Duplex(call);
+  }
+
   #call<Request extends { keyspace: string }, Response>(
     { path, requestSerialize, responseDeserialize }: Method<Request, Response>,
     request: Request,
@@ -241,3 +336,5 @@ export const putOf = (key: string, value: string) =>
 export const deleteOf = (key: string) => ({ key: bytes(key), op: { $case: 'delete', value: true } }) as const;
 export const incrementOf = (key: string, by = 1) =>
   ({ key: bytes(key), op: { $case: 'increment', value: String(by) } }) as const;
+export const messageOf = (queue: string, value: unknown) =>
+  ({ queue: bytes(queue), value: bytes(JSON.stringify(value)), tag: 1 }) as const;
