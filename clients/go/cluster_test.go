@@ -192,7 +192,7 @@ func TestClusterSurvivesFailuresOfStores(t *testing.T) {
 	workers.Go(func() { watch.follow(t, db.WatchRange(running, watched)) })
 	workers.Go(func() { feed.follow(t, db.Changes(running, watched, ChangesOptions{Snapshot: true})) })
 
-	keys := []string{"a-single", "n-single", "z-single", "a-atomic"}
+	keys := []string{"a-single", "n-single", "z-single", "a-atomic", "a-update"}
 	counts := make([]atomic.Int64, len(keys))
 	for worker := range 2 * len(keys) {
 		key, count := keys[worker%len(keys)], &counts[worker%len(keys)]
@@ -201,6 +201,8 @@ func TestClusterSurvivesFailuresOfStores(t *testing.T) {
 				var err error
 				if key == "a-atomic" {
 					_, err = db.Atomic().Increment(key, 1).Increment("z-atomic", 1).Commit(ctx)
+				} else if key == "a-update" {
+					_, err = Update(ctx, db, key, addOne)
 				} else {
 					_, err = db.Increment(ctx, key, 1)
 				}

@@ -269,3 +269,5 @@ func (c *fakeCluster) push(client *Client, routes ...*kvpb.ShardRoute) {
 		return r != nil && r.version == last.Shard.Epoch.Version && r.term == last.Term
 	})
 }
+
+func addOne(_ context.Context, old int64, _ bool) (int64, error) { return old + 1, nil }

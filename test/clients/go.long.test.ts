@@ -93,9 +93,11 @@ t.test('the Go client works with a cluster of three stores', options, async (t) 
   await kv.typed(codecs.bytes).set(Buffer.from('js'), Buffer.of(0, 255));
   await kv.increment('shared counter', 40);
   const lock = await kv.lock(['js', 1], { ttl: 600_000 });
+  await kv.transaction((tx) => void tx.enqueue(['from js'], { order: 7 }));
   await runGoTests(t, ['-run=^TestCluster'], env);
   await runGoTests(t, ['-run=^Example'], env);
   await lock.release();
+  t.strictSame((await kv.queue('from go').list().next()).value?.value, { order: 8 });
   const entries = await kv.getMany([tuple('go'), 'go text', Buffer.from('go'), 'shared counter']);
   t.strictSame(
     entries.map(({ value }) => value),
