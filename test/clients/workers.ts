@@ -46,9 +46,9 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
   /** The key is a prefix. The response to `count` has the number as its value. */
   | { readonly op: 'count' | 'deleteRange'; readonly key: string }
   /**
-   * Runs a transaction whose function reads the text of the key, or '' if it is missing, sleeps for `pauseMs`,
-   * writes the text with `value` appended, and enqueues `value` if there is a `queue`. It responds with the new
-   * text.
+   * Runs a transaction whose function reads the text of the key, or '' if it is missing, sleeps for
+   * `pauseMs`, writes the text with `value` appended, and enqueues `value` if there is a `queue`. It responds
+   * with the new text.
    */
   | {
       readonly op: 'append';
@@ -61,7 +61,8 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
   | { readonly op: 'enqueue'; readonly key: string; readonly value: string }
   /**
    * Opens a stream of the messages of a queue, with `ttlMs` as the visibility timeout. The handler of each
-   * message runs until the following `next`, and then succeeds. `cancel` makes it fail, and stops the consumer.
+   * message runs until the following `next`, and then succeeds. `cancel` makes it fail, and stops the
+   * consumer.
    */
   | { readonly op: 'consume'; readonly key: string; readonly ttlMs: number }
   /** Creates a lease and puts the key with it. `held` and `unlock` accept the handle. */

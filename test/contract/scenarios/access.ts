@@ -40,7 +40,7 @@ export async function checkAccess(t: Test, stage: Stage, names: readonly EntryPo
   const records = await countRecords();
   await cast.each('is denied the rest', async ({ client, model, hasRecipes, key }) => {
     const [open, closed] = [`public/${key('a')}`, `private/${key('a')}`];
-    const responses = await Promise.all([
+    const attempts = Promise.all([
       client.attempt({ op: 'get', key: closed }),
       client.attempt({ op: 'list', key: closed }),
       client.attempt({ op: 'watch', keys: [closed] }),
@@ -54,13 +54,14 @@ export async function checkAccess(t: Test, stage: Stage, names: readonly EntryPo
             client.attempt({ op: 'deleteRange', key: open }),
             client.attempt({ op: 'append', key: open, value: 'changed' }),
             client.attempt({ op: 'enqueue', key: open, value: 'v' }),
-            client.attempt({ op: 'consume', key: open, ttlMs: hangMs }),
+            client.attempt({ op: 'consume', key: closed, ttlMs: hangMs }),
             client.attempt({ op: 'lease', key: open, value: 'changed', ttlMs: hangMs }),
             client.attempt({ op: 'holder', key: closed }),
             client.attempt({ op: 'watchLock', key: closed }),
           ]
         : []),
     ]);
+    const responses = must(await inTime(hangMs, attempts), 'a response to each request');
     assert.deepEqual(
       responses.filter(({ error }) => error !== 'PERMISSION_DENIED'),
       [],
