@@ -216,3 +216,75 @@ def test_an_interrupt_is_lost_neither_in_another_thread_nor_in_a_collection(clus
                 print("interrupted")
     """
     assert run_program(cluster, code) == ["interrupted", "interrupted"]
+
+
+def test_functions_run_in_the_thread_of_their_caller(cluster: Cluster) -> None:
+    code = """
+        import threading
+        threads, stop = set(), threading.Event()
+
+        def order(tx):
+            threads.add(threading.current_thread())
+            tx.put("shop/order", tx.get("shop/stock").value)
+            tx.enqueue("shop", [entry.key for entry in tx.range("shop/")])
+            return tx.count("shop/")
+
+        def handle(message):
+            threads.add(threading.current_thread())
+            print(message.value, message.attempt, message.last_error)
+            if message.attempt == 1:
+                raise ValueError("again")
+            stop.set()
+
+        def bypass(tx):
+            tx.get("shop/stock")
+            kv.update("shop/stock", lambda old: old + 1)
+            tx.delete("shop/order")
+
+        async def asynchronous(_):
+            pass
+
+        print(kv.update("shop/stock", lambda old: 5), kv.transaction(order))
+        kv.queue("shop").consume(handle, stop=stop, backoff=[0])
+        print(threads == {threading.main_thread()}, kv.queue("shop").count())
+        consume = kv.queue("shop").consume
+        for call, function in (kv.transaction, bypass), (kv.transaction, asynchronous), (consume, asynchronous):
+            try:
+                call(function)
+            except skerry.InvalidArgumentError as error:
+                print(error.reason)
+        kv.delete_range("shop/o")
+        print(kv.count("shop/"), [entry and entry.value for entry in kv.get_many(["shop/order", "shop/stock"])])
+    """
+    keys = "['shop/order', 'shop/stock']"
+    handled = [f"{keys} 1 None", f"{keys} 2 ValueError: again", "True 0"]
+    assert run_program(cluster, code) == ["5 2", *handled, "NESTED_WRITE", "WRONG_TYPE", "WRONG_TYPE", "1 [None, 6]"]
+
+
+def test_an_interrupt_ends_a_transaction_and_a_consumer_and_an_exit_releases_a_lease(cluster: Cluster) -> None:
+    code = """
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+
+        def interrupt(argument):
+            print(getattr(argument, "attempt", argument))
+            signal.raise_signal(signal.SIGINT)
+
+        def consume_nothing():
+            signal.setitimer(signal.ITIMER_REAL, 0.2)
+            kv.queue("interrupted/empty").consume(print)
+
+        def consume():
+            kv.queue("interrupted").consume(interrupt, visibility_timeout=600, backoff=[0])
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        kv.queue("interrupted").enqueue("job")
+        for call in lambda: kv.update("interrupted", interrupt), consume_nothing, consume, consume:
+            try:
+                call()
+            except KeyboardInterrupt:
+                print("interrupted")
+        print(kv.update("interrupted", lambda old: [old], lease=kv.lease(600)))
+    """
+    expected = ["None", "interrupted", "interrupted", "1", "interrupted", "2", "interrupted", "[None]"]
+    assert run_program(cluster, code) == expected
+    assert run_program(cluster, "print(kv.get('interrupted'))") == ["None"]

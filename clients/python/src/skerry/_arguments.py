@@ -1,5 +1,6 @@
 """Validates the arguments that several calls share."""
 
+import inspect
 import math
 from datetime import timedelta
 from typing import TypeAlias
@@ -34,6 +35,16 @@ def to_wait(timeout: Duration | None) -> float:
 def to_ttl_ms(ttl: Duration | None) -> int:
     """It rounds up, because 0 means no expiry."""
     return 0 if ttl is None else math.ceil(to_seconds(ttl, "ttl", TTL_MAX) * 1000)
+
+
+def to_delay_ms(delay: Duration, field: str) -> int:
+    return 0 if delay in (0, timedelta(0)) else math.ceil(to_seconds(delay, field, TTL_MAX) * 1000)
+
+
+def check_function(function: object, field: str) -> None:
+    """A generator function would return without running, and so seem to have succeeded."""
+    if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise invalid_argument(field, "WRONG_TYPE", f"{field} must be a function, and must not contain yield")
 
 
 def to_whole_number(value: int, field: str, least: int) -> int:

@@ -1,23 +1,33 @@
 """The client for asyncio."""
 
-import base64
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+import inspect
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from typing import Any, TypeVar, overload
 
 from skerry import _limits as limits
-from skerry._arguments import Duration, to_range, to_seconds, to_ttl_ms, to_whole_number
+from skerry._arguments import Duration, check_function, to_range, to_seconds, to_ttl_ms
 from skerry._atomic import AsyncAtomic
+from skerry._attempts import Run
 from skerry._cluster import Cluster
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, encode_key
-from skerry._lock import AsyncLock, Tenure
-from skerry._proto.gateway_pb2 import ChangesRequest, RangeRequest, RangeResponse, WatchRequest
+from skerry._lease import AsyncLease, BaseLease, Keeper, to_expiry_ms, write_leased
+from skerry._lock import AsyncLock
+from skerry._lock_holders import HolderWatch, LockHolder, to_holder
+from skerry._nested_writes import check_range_deletion, check_write
+from skerry._proto import gateway_pb2 as pb
 from skerry._proto.kv_pb2 import FOLDING_SUM, WriteCommand
+from skerry._queue import AsyncQueue
+from skerry._reads import encode_keys, read_many, read_pages
 from skerry._router import Router
-from skerry._runtime import Process, now, wait_until
+from skerry._runtime import Holding, Process, now, wait_until
 from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch, Feed, Watch
+from skerry._transaction import AsyncTransaction, run_transaction
 from skerry._transport import Tls, Transport, parse_addresses
-from skerry._values import Entry, decode_counter, encode_counter, encode_value, entry_from_message, entry_from_row
+from skerry._values import Entry, decode_counter, encode_counter, encode_value, entry_from_row
+
+T = TypeVar("T")
 
 
 class AsyncClient:
@@ -44,23 +54,23 @@ class AsyncClient:
         self._cluster = Cluster(parse_addresses(placement), keyspace, Transport(tls, token), self._timeout)
         self._router = Router(self._cluster)
         self._gateway = Gateway(self._cluster)
-        self._tenures: set[Tenure] = set()
+        self._holdings: set[Holding] = set()
 
     async def connect(self) -> None:
         """Finds the keyspace and its routes, so that a wrong address or token is reported now."""
         await self._cluster.open(now() + self._timeout)
 
     async def close(self) -> None:
-        """Releases the locks, and fails the unfinished calls with CLIENT_CLOSED."""
+        """Releases the locks and leases, and fails the unfinished calls with CLIENT_CLOSED."""
         if Process.is_forked or self._cluster.tasks.is_closed:
             return
         self._cluster.tasks.check_loop()
         deadline = now() + limits.LOCK_RELEASE_TIMEOUT
         try:
-            for tenure in list(self._tenures):
-                tenure.release()
-            for tenure in list(self._tenures):
-                await wait_until(deadline, tenure.finished)
+            for holding in list(self._holdings):
+                holding.release()
+            for holding in list(self._holdings):
+                await wait_until(deadline, holding.finished)
         finally:
             await self._cluster.close()
 
@@ -75,29 +85,53 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _to_timeout(self, timeout: Duration | None) -> float:
-        return self._timeout if timeout is None else to_seconds(timeout, "timeout")
-
     async def get(self, key: Key, *, timeout: Duration | None = None) -> Entry | None:
         """Returns the entry, or None if the key does not exist. The read is linearizable."""
         encoded = encode_key(key)
-        row = (await self._router.execute(encoded, None, 0, self._to_timeout(timeout))).get.row
+        row = (await self._router.execute(encoded, None, 0, self._gateway.to_timeout(timeout))).get.row
         return entry_from_row(encoded, row) if row else None
 
+    async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> list[Entry | None]:
+        """Returns an entry or None for each key. They are not a snapshot: a transaction provides one."""
+        deadline = now() + self._gateway.to_timeout(timeout)
+
+        async def read(some: list[bytes]) -> pb.GetManyResponse:
+            request = pb.GetManyRequest(keyspace=self._cluster.keyspace, keys=some)
+            return await self._gateway.call("GetMany", request, pb.GetManyResponse, deadline - now())
+
+        return await read_many(read, encode_keys(keys))
+
     async def put(
-        self, key: Key, value: object, *, ttl: Duration | None = None, timeout: Duration | None = None
+        self,
+        key: Key,
+        value: object,
+        *,
+        ttl: Duration | None = None,
+        lease: BaseLease | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Writes a value and returns its revision. Bytes are stored as they are, and other values as JSON."""
-        encoded, (data, tag) = encode_key(key), encode_value(value)
+        encoded, (data, tag), seconds = encode_key(key), encode_value(value), self._gateway.to_timeout(timeout)
         write = WriteCommand()
-        write.mutations.add(key=encoded, set=data, tag=tag, expire_in_ms=to_ttl_ms(ttl))
-        return (await self._router.execute(encoded, write, len(data), self._to_timeout(timeout))).write.revision
+        write.mutations.add(key=encoded, set=data, tag=tag, expire_in_ms=to_expiry_ms(self._gateway, ttl, lease))
+        check_write(self._cluster, [encoded])
+        if lease is None:
+            return (await self._router.execute(encoded, write, len(data), seconds)).write.revision
+        deadline = now() + seconds
+
+        async def send() -> int:
+            return (await self._router.execute(encoded, write, len(data), deadline - now())).write.revision
+
+        return await write_leased({encoded: lease}, deadline, send, int)
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
         encoded, write = encode_key(key), WriteCommand(report=True)
         write.mutations.add(key=encoded, delete=True)
-        return (await self._router.execute(encoded, write, 0, self._to_timeout(timeout))).write.findings[0].found
+        check_write(self._cluster, [encoded])
+        return (
+            (await self._router.execute(encoded, write, 0, self._gateway.to_timeout(timeout))).write.findings[0].found
+        )
 
     async def increment(
         self,
@@ -116,7 +150,8 @@ class AsyncClient:
         mutation = write.mutations.add(key=encoded, expire_in_ms=to_ttl_ms(ttl))
         fold = mutation.fold_keeping_expiry if keep_expiry else mutation.fold
         fold.by, fold.operand = FOLDING_SUM, encode_counter(by, "by")
-        result = await self._router.execute(encoded, write, 0, self._to_timeout(timeout))
+        check_write(self._cluster, [encoded])
+        result = await self._router.execute(encoded, write, 0, self._gateway.to_timeout(timeout))
         return decode_counter(result.write.findings[0].counter)
 
     async def range(
@@ -138,36 +173,122 @@ class AsyncClient:
         keyspace has no key order and no bounds, and needs `full_scan` for a prefix without a hash tag.
         The timeout applies to each page.
         """
-        async for page in self._read_pages(prefix, start, end, after, limit, reverse, keys_only, full_scan, timeout):
+        selection = to_range(prefix, start, end, full_scan)
+        async for page in self._read_pages(selection, after, limit, reverse, keys_only, timeout):
             for entry in page:
                 yield entry
 
-    async def _read_pages(
+    def _read_pages(
         self,
-        prefix: Key | None,
-        start: Key | None,
-        end: Key | None,
+        selection: pb.KeyRange,
         after: Key | None,
         limit: int | None,
         reverse: bool,
         keys_only: bool,
-        full_scan: bool,
         timeout: Duration | None,
     ) -> AsyncGenerator[list[Entry], None]:
-        left = float("inf") if limit is None else to_whole_number(limit, "limit", 0)
-        request = RangeRequest(
-            keyspace=self._cluster.keyspace,
-            range=to_range(prefix, start, end, full_scan),
-            reverse=reverse,
-            keys_only=keys_only,
-            page_token="" if after is None else base64.urlsafe_b64encode(encode_key(after)).decode().rstrip("="),
+        async def read(request: pb.RangeRequest) -> pb.RangeResponse:
+            request.keyspace = self._cluster.keyspace
+            return await self._gateway.call("Range", request, pb.RangeResponse, self._gateway.to_timeout(timeout))
+
+        return read_pages(read, selection, after, limit, reverse, keys_only)
+
+    async def count(
+        self,
+        prefix: Key | None = None,
+        *,
+        start: Key | None = None,
+        end: Key | None = None,
+        full_scan: bool = False,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Counts the entries of a range without transferring them. The count is not a snapshot."""
+        request = pb.CountRequest(keyspace=self._cluster.keyspace, range=to_range(prefix, start, end, full_scan))
+        return (await self._gateway.call("Count", request, pb.CountResponse, self._gateway.to_timeout(timeout))).count
+
+    async def delete_range(
+        self,
+        prefix: Key | None = None,
+        *,
+        start: Key | None = None,
+        end: Key | None = None,
+        full_scan: bool = False,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Removes the entries of a range, which needs a prefix or a bound. It is atomic within each shard.
+
+        After UndeterminedError, a part of the range may be deleted, now or later.
+        """
+        request = pb.DeleteRangeRequest(keyspace=self._cluster.keyspace, range=to_range(prefix, start, end, full_scan))
+        check_range_deletion(self._cluster, request.range)
+        seconds = self._gateway.to_timeout(timeout)
+        # After a retry had returned, an uncertain attempt could still delete what the caller writes next.
+        await self._gateway.call(
+            "DeleteRange", request, pb.DeleteRangeResponse, seconds, is_write=True, is_repeatable=False
         )
-        while left > 0:
-            request.limit = int(min(left, limits.RANGE_PAGE_ENTRIES))
-            page = await self._gateway.call("Range", request, RangeResponse, self._to_timeout(timeout))
-            yield [entry_from_message(entry, has_value=not keys_only) for entry in page.entries]
-            left = left - len(page.entries) if page.next_page_token else 0
-            request.page_token = page.next_page_token
+
+    @overload
+    async def transaction(
+        self,
+        body: Callable[[AsyncTransaction], Awaitable[T]],
+        *,
+        read_only: bool = False,
+        timeout: Duration | None = None,
+    ) -> T: ...
+
+    @overload
+    async def transaction(
+        self, body: Callable[[AsyncTransaction], T], *, read_only: bool = False, timeout: Duration | None = None
+    ) -> T: ...
+
+    async def transaction(
+        self, body: Callable[[AsyncTransaction], Any], *, read_only: bool = False, timeout: Duration | None = None
+    ) -> Any:
+        """Runs `body` as a strictly serializable transaction, and returns its result once that is durable.
+
+        After a conflict or the failure of a store, `body` runs again, so it must have no other effects. If it
+        raises, nothing is written. The timeout covers all attempts, is at most 30 minutes, and cancels
+        `body`.
+        """
+        check_function(body, "body")
+        return await run_transaction(Run(self._gateway, timeout, read_only, []), body)
+
+    async def update(
+        self,
+        key: Key,
+        change: Callable[[Any], Any],
+        *,
+        ttl: Duration | None = None,
+        keep_expiry: bool = False,
+        lease: BaseLease | None = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Reads and writes one key in a transaction, and returns the new value.
+
+        `change` receives the value, or None if the key does not exist. It returns the new value, or
+        skerry.DELETE. It may be async, and is called again after a conflict. A counter stays a counter.
+        Without `ttl`, `keep_expiry` or `lease`, the entry no longer expires.
+        """
+
+        async def body(tx: AsyncTransaction) -> Any:
+            value = change(tx._get_old_value())
+            return tx._replace(key, await value if inspect.isawaitable(value) else value, ttl, keep_expiry, lease)
+
+        return await run_transaction(self._begin_update(key, change, timeout), body)
+
+    def _begin_update(self, key: Key, change: object, timeout: Duration | None) -> Run:
+        check_function(change, "change")
+        keys = [encode_key(key)]
+        check_write(self._cluster, keys)
+        return Run(self._gateway, timeout, False, keys)
+
+    def queue(self, name: Key) -> AsyncQueue:
+        """Returns a queue. Queues have their own namespace, in which "a" and ("a",) are the same name."""
+        return AsyncQueue(self._gateway, name)
+
+    def lease(self, ttl: Duration = limits.LOCK_TTL_DEFAULT) -> AsyncLease:
+        """Returns a lease, whose entries expire within `ttl` after this process has died or was cut off."""
+        return AsyncLease(Keeper(self._gateway, self._holdings, ttl))
 
     def atomic(self) -> AsyncAtomic:
         """Begins an atomic write, whose keys may be in any shards."""
@@ -186,7 +307,7 @@ class AsyncClient:
         The latest state of each key always arrives, but intermediate states may be skipped. A missing key is
         first delivered as deleted. For a range, one empty list marks the end of the initial state.
         """
-        request = WatchRequest(
+        request = pb.WatchRequest(
             keyspace=self._cluster.keyspace,
             keys=list(dict.fromkeys(map(encode_key, keys))),
             heartbeat_ms=limits.HEARTBEAT_MS,
@@ -216,7 +337,7 @@ class AsyncClient:
         """
         if not isinstance(after, str | None):
             raise invalid_argument("after", "WRONG_TYPE", "after must be the cursor of an earlier batch, as a str")
-        request = ChangesRequest(
+        request = pb.ChangesRequest(
             keyspace=self._cluster.keyspace,
             range=to_range(prefix, start, end, full_scan=True),
             after=after,
@@ -226,9 +347,30 @@ class AsyncClient:
         )
         return AsyncSubscription(self._gateway, Feed(self._gateway, request).read)
 
-    def lock(self, name: Key, *, ttl: Duration = limits.LOCK_TTL_DEFAULT, timeout: Duration | None = None) -> AsyncLock:
+    def lock(
+        self,
+        name: Key,
+        *,
+        ttl: Duration = limits.LOCK_TTL_DEFAULT,
+        timeout: Duration | None = None,
+        value: object = None,
+    ) -> AsyncLock:
         """Returns a lock that is not yet acquired. It expires `ttl` seconds after its holder has crashed.
 
-        `timeout` limits the wait for the lock, which by default is unlimited.
+        `timeout` limits the wait for the lock, which by default is unlimited. Other clients can read `value`,
+        which is JSON of up to 64 KiB, while the lock is held.
         """
-        return AsyncLock(self._gateway, self._tenures, name, ttl, timeout)
+        return AsyncLock(self._gateway, self._holdings, name, ttl, timeout, value)
+
+    async def lock_holder(self, name: Key, *, timeout: Duration | None = None) -> LockHolder:
+        """Returns who holds a lock. The result is false if the lock is free."""
+        request = pb.GetLockRequest(keyspace=self._cluster.keyspace, name=encode_key(name))
+        seconds = self._gateway.to_timeout(timeout)
+        return to_holder(await self._gateway.call("GetLock", request, pb.GetLockResponse, seconds))
+
+    def watch_lock(self, name: Key) -> AsyncSubscription[LockHolder]:
+        """Delivers the holder of a lock, and then its changes. Intermediate holders may be skipped."""
+        request = pb.WatchLockRequest(
+            keyspace=self._cluster.keyspace, name=encode_key(name), heartbeat_ms=limits.HEARTBEAT_MS
+        )
+        return AsyncSubscription(self._gateway, HolderWatch(self._gateway, request).read)

@@ -5,12 +5,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
-from skerry._arguments import Duration, to_seconds, to_ttl_ms, to_whole_number
+from skerry._arguments import Duration, to_ttl_ms, to_whole_number
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, decode_key, encode_key
+from skerry._lease import BaseLease, to_expiry_ms, write_leased
 from skerry._limits import ATOMIC_TIMEOUT_MAX, MESSAGE_BYTES_MAX
+from skerry._nested_writes import check_write
 from skerry._proto.gateway_pb2 import WriteRequest, WriteResponse
+from skerry._runtime import now
 from skerry._values import encode_counter, encode_value
 
 Builder = TypeVar("Builder", bound="AtomicBuilder")
@@ -48,6 +51,7 @@ class AtomicBuilder:
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
         self._request = WriteRequest(keyspace=gateway.cluster.keyspace)
+        self._leases: dict[bytes, BaseLease] = {}
 
     def check(self: Builder, key: Key, revision: int | None) -> Builder:
         """Requires that the entry has this revision, or with None that it does not exist."""
@@ -60,9 +64,13 @@ class AtomicBuilder:
         self._request.holding.add(name=encode_key(lock.name), token=to_whole_number(lock.token, "token", 1))
         return self
 
-    def put(self: Builder, key: Key, value: object, *, ttl: Duration | None = None) -> Builder:
-        data, tag = encode_value(value)
-        self._request.mutations.add(key=encode_key(key), put=data, tag=tag, ttl_ms=to_ttl_ms(ttl))
+    def put(
+        self: Builder, key: Key, value: object, *, ttl: Duration | None = None, lease: BaseLease | None = None
+    ) -> Builder:
+        encoded, (data, tag) = encode_key(key), encode_value(value)
+        self._request.mutations.add(key=encoded, put=data, tag=tag, ttl_ms=to_expiry_ms(self._gateway, ttl, lease))
+        if lease is not None:
+            self._leases[encoded] = lease
         return self
 
     def delete(self: Builder, key: Key) -> Builder:
@@ -85,14 +93,19 @@ class AtomicBuilder:
         raise invalid_argument("atomic", "NOT_COMMITTED", "an atomic write has no outcome until you call commit()")
 
     async def _commit(self, timeout: Duration | None) -> AtomicResult:
-        seconds = self._gateway.cluster.timeout if timeout is None else to_seconds(timeout, "timeout")
+        deadline = now() + min(self._gateway.to_timeout(timeout), ATOMIC_TIMEOUT_MAX)
         request = WriteRequest(idempotency_key=str(uuid.uuid4()))
         request.MergeFrom(self._request)
         if request.ByteSize() > MESSAGE_BYTES_MAX:
             message = f"an atomic write can have at most {MESSAGE_BYTES_MAX} bytes: divide it into several"
             raise invalid_argument("mutations", "BATCH_TOO_LARGE", message)
-        seconds = min(seconds, ATOMIC_TIMEOUT_MAX)
-        response = await self._gateway.call("Write", request, WriteResponse, seconds, is_write=True)
+        check_write(self._gateway.cluster, (one.key for one in request.mutations))
+        response = await write_leased(
+            self._leases,
+            deadline,
+            lambda: self._gateway.call("Write", request, WriteResponse, deadline - now(), is_write=True),
+            lambda written: written.revision if written.applied else 0,
+        )
         results = zip(request.mutations, response.results, strict=False)
         return AtomicResult(
             response.applied,

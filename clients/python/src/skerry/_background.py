@@ -100,6 +100,9 @@ class Background:
             self.run(coroutine)
 
 
+background = Background()
+
+
 async def _log_failure(coroutine: Coroutine[Any, Any, None]) -> None:
     try:
         await coroutine

@@ -4,16 +4,20 @@ import asyncio
 import atexit
 import threading
 import weakref
-from collections.abc import AsyncIterator, Iterator, Sequence
-from typing import Generic, TypeVar
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Generic, TypeVar
 
 from skerry import _limits as limits
-from skerry._arguments import Duration
+from skerry._arguments import Duration, check_function, to_range
 from skerry._async_client import AsyncClient
 from skerry._atomic import AtomicBuilder, AtomicResult
-from skerry._background import Background
+from skerry._attempts import Run
+from skerry._background import background as _background
+from skerry._blocking_recipes import Lease, Queue, Transaction, iterate_pages, reject_coroutine, run_transaction
 from skerry._keys import Key
+from skerry._lease import BaseLease
 from skerry._lock import AsyncLock
+from skerry._lock_holders import LockHolder
 from skerry._runtime import Process
 from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch
 from skerry._transport import Tls
@@ -21,14 +25,13 @@ from skerry._values import Entry
 
 T = TypeVar("T")
 
-_background = Background()
 _run = _background.run
 _open_clients: set[AsyncClient] = set()
 
 
 @atexit.register
 def _close_clients() -> None:
-    """Releases the locks of clients that were not closed, while the background thread still runs."""
+    """Releases the locks and leases of unclosed clients, while the background thread still runs."""
     for client in list(_open_clients):
         _close(client)
 
@@ -57,14 +60,10 @@ def _abandon(client: AsyncClient) -> None:
 
 
 async def _close_after_locks(client: AsyncClient) -> None:
-    # A program may acquire a lock for the rest of its life, and keep no reference to it.
-    if client._tenures:
-        await asyncio.wait([tenure.finished for tenure in client._tenures])
+    # A program may hold a lock or lease for the rest of its life, and keep no reference to it.
+    if client._holdings:
+        await asyncio.wait([holding.finished for holding in client._holdings])
     await _close_now(client)
-
-
-async def _next_page(pages: AsyncIterator[list[Entry]]) -> list[Entry] | None:
-    return await anext(pages, None)
 
 
 class Atomic(AtomicBuilder):
@@ -168,7 +167,7 @@ class Client:
     ) -> None:
         self._client = AsyncClient(placement, keyspace=keyspace, timeout=timeout, tls=tls, token=token)
         _open_clients.add(self._client)
-        # Locks, subscriptions and atomic writes refer to their owner, so that it outlives them.
+        # The objects that a client returns refer to it, so that it outlives them.
         weakref.finalize(self, _abandon, self._client).atexit = False
 
     def connect(self) -> None:
@@ -176,7 +175,7 @@ class Client:
         _run(self._client.connect())
 
     def close(self) -> None:
-        """Releases the locks, and fails the unfinished calls with CLIENT_CLOSED."""
+        """Releases the locks and leases, and fails the unfinished calls with CLIENT_CLOSED."""
         _close(self._client)
 
     def __enter__(self) -> "Client":
@@ -194,9 +193,23 @@ class Client:
         """Returns the entry, or None if the key does not exist. The read is linearizable."""
         return _run(self._client.get(key, timeout=timeout))
 
-    def put(self, key: Key, value: object, *, ttl: Duration | None = None, timeout: Duration | None = None) -> int:
+    def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> list[Entry | None]:
+        """Returns an entry or None for each key. They are not a snapshot: a transaction provides one."""
+        # An iterator may run the caller's code, which belongs in the caller's thread.
+        listed = list(keys) if isinstance(keys, Iterable) and not isinstance(keys, (str, bytes, tuple)) else keys
+        return _run(self._client.get_many(listed, timeout=timeout))
+
+    def put(
+        self,
+        key: Key,
+        value: object,
+        *,
+        ttl: Duration | None = None,
+        lease: BaseLease | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
         """Writes a value and returns its revision. Bytes are stored as they are, and other values as JSON."""
-        return _run(self._client.put(key, value, ttl=ttl, timeout=timeout))
+        return _run(self._client.put(key, value, ttl=ttl, lease=lease, timeout=timeout))
 
     def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
@@ -228,9 +241,67 @@ class Client:
         timeout: Duration | None = None,
     ) -> Iterator[Entry]:
         """Iterates over the entries with a prefix in [start, end). The pages are not one snapshot."""
-        pages = self._client._read_pages(prefix, start, end, after, limit, reverse, keys_only, full_scan, timeout)
-        while (page := _run(_next_page(pages))) is not None:
-            yield from page
+        selection = to_range(prefix, start, end, full_scan)
+        yield from iterate_pages(self._client._read_pages(selection, after, limit, reverse, keys_only, timeout))
+
+    def count(
+        self,
+        prefix: Key | None = None,
+        *,
+        start: Key | None = None,
+        end: Key | None = None,
+        full_scan: bool = False,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Counts the entries of a range without transferring them. The count is not a snapshot."""
+        return _run(self._client.count(prefix, start=start, end=end, full_scan=full_scan, timeout=timeout))
+
+    def delete_range(
+        self,
+        prefix: Key | None = None,
+        *,
+        start: Key | None = None,
+        end: Key | None = None,
+        full_scan: bool = False,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Removes the entries of a range, which needs a prefix or a bound. It is atomic within each shard."""
+        _run(self._client.delete_range(prefix, start=start, end=end, full_scan=full_scan, timeout=timeout))
+
+    def transaction(
+        self, body: Callable[[Transaction], T], *, read_only: bool = False, timeout: Duration | None = None
+    ) -> T:
+        """Runs `body` in this thread as a strictly serializable transaction, and returns its result.
+
+        After a conflict, `body` runs again. The timeout cannot interrupt it, but ends the transaction.
+        """
+        check_function(body, "body")
+        return run_transaction(Run(self._client._gateway, timeout, read_only, []), body)
+
+    def update(
+        self,
+        key: Key,
+        change: Callable[[Any], Any],
+        *,
+        ttl: Duration | None = None,
+        keep_expiry: bool = False,
+        lease: BaseLease | None = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Replaces a value, or None, with what `change` returns for it, and returns the new value."""
+
+        def body(tx: Transaction) -> Any:
+            return tx._replace(key, reject_coroutine(change(tx._get_old_value()), "change"), ttl, keep_expiry, lease)
+
+        return run_transaction(self._client._begin_update(key, change, timeout), body)
+
+    def queue(self, name: Key) -> Queue:
+        """Returns a queue. Queues have their own namespace, in which "a" and ("a",) are the same name."""
+        return Queue(self, self._client._gateway, name)
+
+    def lease(self, ttl: Duration = limits.LOCK_TTL_DEFAULT) -> Lease:
+        """Returns a lease, whose entries expire within `ttl` after this process has died or was cut off."""
+        return Lease(self, self._client.lease(ttl))
 
     def atomic(self) -> Atomic:
         """Begins an atomic write, whose keys may be in any shards."""
@@ -265,6 +336,21 @@ class Client:
             ),
         )
 
-    def lock(self, name: Key, *, ttl: Duration = limits.LOCK_TTL_DEFAULT, timeout: Duration | None = None) -> Lock:
+    def lock(
+        self,
+        name: Key,
+        *,
+        ttl: Duration = limits.LOCK_TTL_DEFAULT,
+        timeout: Duration | None = None,
+        value: object = None,
+    ) -> Lock:
         """Returns a lock that is not yet acquired. It expires `ttl` seconds after its holder has crashed."""
-        return Lock(self, self._client.lock(name, ttl=ttl, timeout=timeout))
+        return Lock(self, self._client.lock(name, ttl=ttl, timeout=timeout, value=value))
+
+    def lock_holder(self, name: Key, *, timeout: Duration | None = None) -> LockHolder:
+        """Returns who holds a lock. The result is false if the lock is free."""
+        return _run(self._client.lock_holder(name, timeout=timeout))
+
+    def watch_lock(self, name: Key) -> Subscription[LockHolder]:
+        """Delivers the holder of a lock, and then its changes. Intermediate holders may be skipped."""
+        return Subscription(self, self._client.watch_lock(name))

@@ -42,8 +42,8 @@ class SkerryError(Exception):
         chosen = _CLASSES.get(args[0] if args else options.get("code", ""), SkerryError)
         if options.get("may_be_applied"):
             chosen = UndeterminedError
-        elif (options.get("details") or {}).get("reason") == "LOCK_LOST":
-            chosen = LockLostError
+        else:
+            chosen = _REASON_CLASSES.get((options.get("details") or {}).get("reason", ""), chosen)
         return super().__new__(chosen, *args)
 
     def __init__(
@@ -125,6 +125,15 @@ class LockLostError(SkerryError):
     """A lock has expired or may have, so another client may hold it."""
 
 
+class LeaseLostError(SkerryError):
+    """A lease was not renewed in time, so its entries have expired or soon will."""
+
+
+_REASON_CLASSES: Mapping[str, type[SkerryError]] = {
+    "LOCK_LOST": LockLostError,
+    "LOCK_NOT_HELD": LockLostError,
+    "LEASE_LOST": LeaseLostError,
+}
 _CLASSES: Mapping[str, type[SkerryError]] = {
     "INVALID_ARGUMENT": InvalidArgumentError,
     "FAILED_PRECONDITION": FailedPreconditionError,

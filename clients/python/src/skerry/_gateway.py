@@ -1,5 +1,6 @@
 """Calls the Gateway service, and fails over between the stores."""
 
+import math
 import random
 from collections.abc import AsyncGenerator
 from contextlib import closing
@@ -10,16 +11,17 @@ from google.protobuf.message import Message
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 
+from skerry._arguments import Duration, to_seconds
 from skerry._cluster import Cluster
 from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
 from skerry._liveness import GuardedCall
-from skerry._proto.gateway_pb2 import ChangesResponse, WatchResponse
+from skerry._proto.gateway_pb2 import ChangesResponse, WatchLockResponse, WatchResponse
 from skerry._runtime import back_off, logger, now
 from skerry._store import Store
 from skerry._transport import serialize
 
 Response = TypeVar("Response", bound=Message)
-StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse)
+StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse, WatchLockResponse)
 SERVICE = "/skerry.gateway.v1.Gateway/"
 
 
@@ -33,6 +35,9 @@ class Gateway:
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """With the id of the cluster, a store of another one rejects the call."""
         return (*self.cluster.transport.metadata, ("skerry-cluster-id", str(self.cluster.placement.cluster_id)))
+
+    def to_timeout(self, timeout: Duration | None) -> float:
+        return self.cluster.timeout if timeout is None else to_seconds(timeout, "timeout")
 
     def leave(self, store: Store) -> None:
         if self._current() is store:
@@ -59,26 +64,40 @@ class Gateway:
         raise SkerryError("STORE_UNAVAILABLE", problem, retryable=True)
 
     async def call(
-        self, method: str, request: Message, response_type: type[Response], timeout: float, is_write: bool = False
+        self,
+        method: str,
+        request: Message,
+        response_type: type[Response],
+        timeout: float,
+        is_write: bool = False,
+        *,
+        each: float = math.inf,
+        is_repeatable: bool = True,
     ) -> Response:
-        """Makes a unary call. A write must have an idempotency key, because it is retried like a read."""
+        """Makes a unary call, and gives one store at most `each` seconds.
+
+        A repeatable write must have an idempotency key, because it is retried like a read.
+        """
         deadline = now() + timeout
         await self.cluster.open(deadline)
-        call = self._call(method, request, deadline, is_write)
+        call = self._call(method, request, deadline, is_write, each, is_repeatable)
         return response_type.FromString(await self.cluster.tasks.run(call, is_write))
 
-    async def _call(self, method: str, request: Message, deadline: float, is_write: bool) -> bytes:
+    async def _call(
+        self, method: str, request: Message, deadline: float, is_write: bool, each: float, is_repeatable: bool
+    ) -> bytes:
         failover, may_be_applied = Failover(self), False
         while now() < deadline:
             try:
                 store = await failover.find_store(deadline)
                 call = store.channel.unary_unary(SERVICE + method, serialize, bytes)
                 with closing(GuardedCall(store.liveness, is_long=False)) as guard:
-                    return await guard.wait(call(request, timeout=deadline - now(), metadata=self.metadata), is_write)
+                    response = call(request, timeout=min(each, deadline - now()), metadata=self.metadata)
+                    return await guard.wait(response, is_write)
             except (grpc.aio.AioRpcError, SkerryError) as cause:
                 error = to_error(cause, is_write)
             may_be_applied |= error.may_be_applied
-            if not await failover.recover(error, deadline):
+            if (may_be_applied and not is_repeatable) or not await failover.recover(error, deadline):
                 raise final_error(error, may_be_applied)
         raise timeout_error(failover.last_error, may_be_applied)
 
@@ -164,7 +183,7 @@ def to_error(cause: grpc.aio.AioRpcError | SkerryError, is_write: bool = False) 
                 details=details,
             )
     if cause.code() == grpc.StatusCode.UNIMPLEMENTED:
-        message = "the stores do not have the Gateway service, which this call needs: upgrade the cluster"
+        message = "the stores do not have this call of the Gateway service: upgrade the cluster"
         return SkerryError("FAILED_PRECONDITION", message, details={"reason": "NO_GATEWAY"})
     # Stores of release 0.3.0 give these rejections no ErrorInfo. They have not run the call.
     if message.startswith(("Received message larger than max", "Error deserializing request")):

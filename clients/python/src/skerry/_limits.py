@@ -4,9 +4,17 @@
 KEY_BYTES_MAX = 4 * 1024
 VALUE_BYTES_MAX = 8 * 1024 * 1024
 MESSAGE_BYTES_MAX = 96 * 1024 * 1024
-# The watches, feeds and locks at one store. A connection has 10,000 streams, and the others are left for
-# short calls and for locks that move.
+# The watches, feeds, locks, consumers and transactions at one store. A connection has 10,000 streams, and the
+# others are left for short calls and for locks that move.
 LONG_STREAMS_MAX = 9900
+# The keys in one request of a multi-get, and the writes in one request of a transaction.
+REQUEST_KEYS_MAX = 10_000
+REQUEST_WRITES_MAX = 1000
+LEASE_ENTRIES_MAX = 10_000
+CONCURRENCY_MAX = 10_000
+VISIBILITY_TIMEOUT_MIN = 1.0
+# The characters of a handler's error that are stored with its message.
+FAILURE_TEXT_MAX = 1000
 TOKEN_BYTES_MAX = 256
 BIGINT_BYTES_MAX = 127
 TTL_MAX = 100 * 366 * 24 * 3600.0
@@ -16,7 +24,7 @@ RECENT_RETRY_MAX = 180.0
 TIMEOUT_DEFAULT = 10.0
 # A longer timeout is most likely a mistake in units.
 TIMEOUT_MAX = 24 * 3600.0
-# Stores keep an idempotency record for an hour, so an atomic write is retried for less than that.
+# Stores keep an idempotency record for an hour, so a write or transaction is retried for less than that.
 ATOMIC_TIMEOUT_MAX = 1800.0
 # The backoff, from about one round trip up to a small fraction of an election.
 BACKOFF_FIRST = 0.01
@@ -80,5 +88,20 @@ LOCK_TTL_MIN = 1.0
 # A lock is confirmed after this share of its TTL. It moves to another store if a response takes as long.
 LOCK_CONFIRM_SHARE = 1 / 8
 LOCK_CONFIRM_TIMEOUT_MIN = 0.25
-# How long the client tries to release a lock before it leaves the lock to expire.
+# How long the client tries to release a lock, a lease or a message before it leaves it to expire.
 LOCK_RELEASE_TIMEOUT = 3.0
+
+# A store gives up on a transaction this long before the caller, so that its error arrives in time. A short
+# timeout loses only the share.
+DEADLINE_MARGIN = 0.1
+DEADLINE_MARGIN_SHARE = 1 / 10
+# How long one store may take to find the outcome of a commit, whose locks last 5 seconds.
+RESOLVE_ATTEMPT_MAX = 7.0
+
+# The defaults of a consumer are those of the other clients.
+VISIBILITY_TIMEOUT_DEFAULT = 30.0
+MAX_ATTEMPTS_DEFAULT = 10
+CONFIRMATIONS_PER_VISIBILITY_TIMEOUT = 4
+# One store may take one interval between renewals of a lease, or the minimum, before the next is tried.
+RENEWALS_PER_TTL = 4
+LEASE_ATTEMPT_MIN = 0.5

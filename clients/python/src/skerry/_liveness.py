@@ -83,7 +83,8 @@ class GuardedCall:
     def __init__(self, liveness: Liveness, *, is_long: bool, is_urgent: bool = False) -> None:
         if is_long and not is_urgent and liveness.long_streams >= limits.LONG_STREAMS_MAX:
             message = (
-                f"a client can have {limits.LONG_STREAMS_MAX} watches, feeds and locks at each store: "
+                f"a client can have {limits.LONG_STREAMS_MAX} watches, feeds, locks, consumers and transactions "
+                "at each store: "
                 "watch several keys in one call, or use several clients"
             )
             raise SkerryError("CLIENT_OVERLOADED", message, retryable=True, details={"limit": "streams"})

@@ -7,92 +7,28 @@ which its request was sent. Within that time, the client can resume the lock at 
 import asyncio
 import math
 import weakref
-from contextlib import closing, suppress
-from typing import TypeAlias
-
-import grpc
-from google.protobuf.message import Message
+from contextlib import closing
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds, to_wait
+from skerry._duplex import Duplex
 from skerry._errors import SkerryError, closed_error, invalid_argument
-from skerry._gateway import SERVICE, Failover, Gateway, to_error
+from skerry._gateway import Failover, Gateway
 from skerry._keys import Key, decode_key, encode_key
-from skerry._liveness import GuardedCall
 from skerry._proto.gateway_pb2 import AcquireLock, LockRequest, LockResponse
-from skerry._runtime import Process, logger, now, shared_result, wait_until
+from skerry._runtime import Holding, Process, logger, now, shared_result, wait_until
 from skerry._store import Store
-
-_Call: TypeAlias = "grpc.aio.StreamStreamCall[Message, LockResponse]"
+from skerry._values import encode_json
 
 
 def _lost_error(cause: str) -> SkerryError:
     return SkerryError("ABORTED", f"the lock was lost: {cause}", details={"reason": "LOCK_LOST"})
 
 
-class _Stream:
-    """A lock stream that is always being read, so that its end is noticed at once."""
-
-    def __init__(self, gateway: Gateway, store: Store, is_resuming: bool) -> None:
-        self._address = store.address
-        self._guard = GuardedCall(store.liveness, is_long=True, is_urgent=is_resuming)
-        self._call: _Call = store.channel.stream_stream(
-            SERVICE + "Lock", LockRequest.SerializeToString, LockResponse.FromString
-        )(metadata=gateway.metadata)
-        self._responses: asyncio.Queue[LockResponse] = asyncio.Queue()
-        self._tasks = gateway.cluster.tasks
-        self.ended = self._tasks.spawn(self._read())
-
-    async def _read(self) -> None:
-        try:
-            while isinstance(response := await self._guard.wait(self._call.read()), LockResponse):
-                if not response.heartbeat:
-                    self._responses.put_nowait(response)
-        except grpc.aio.AioRpcError as cause:
-            raise to_error(cause) from None
-
-    async def _exchange(self, request: LockRequest) -> LockResponse:
-        with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # The reader reports why it ended.
-            await self._call.write(request)
-            if request.release:
-                # Otherwise the stream would end with a reset, and a store limits those of a connection.
-                await self._call.done_writing()
-        return await self._responses.get()
-
-    async def send(self, request: LockRequest, deadline: float, *interruptions: asyncio.Future[None]) -> LockResponse:
-        exchange = self._tasks.spawn(self._exchange(request))
-        try:
-            await wait_until(deadline, exchange, self.ended, *interruptions)
-            if exchange.done() and not exchange.cancelled():
-                return exchange.result()
-            raise self.to_error()
-        finally:
-            exchange.cancel()
-
-    def to_error(self) -> SkerryError:
-        error = self.ended.exception() if self.ended.done() and not self.ended.cancelled() else None
-        if isinstance(error, SkerryError):
-            return error
-        return SkerryError("STORE_UNAVAILABLE", f"the store at {self._address} did not respond", retryable=True)
-
-    async def release(self, deadline: float) -> None:
-        try:
-            await self.send(LockRequest(release=True), deadline)
-        except SkerryError:
-            # A release has no response. The store ends the stream with OK.
-            if not self.ended.done() or self.ended.cancelled() or self.ended.exception() is not None:
-                raise
-
-    def close(self) -> None:
-        self.ended.cancel()
-        self._call.cancel()
-        self._guard.close()
-
-
 class Tenure:
     """One acquisition of a lock, from the wait until the release or the loss."""
 
-    def __init__(self, gateway: Gateway, request: AcquireLock, tenures: "set[Tenure]") -> None:
+    def __init__(self, gateway: Gateway, request: AcquireLock, holdings: set[Holding]) -> None:
         loop = asyncio.get_running_loop()
         self.token = 0
         self.failover = Failover(gateway)
@@ -107,9 +43,9 @@ class Tenure:
         self._is_over = False
         self._unconfirmed_token = 0
         self.task = gateway.cluster.tasks.spawn(self._run())
-        tenures.add(self)
+        holdings.add(self)
         self.task.add_done_callback(self._on_task_done)
-        self.finished.add_done_callback(lambda _: tenures.discard(self))
+        self.finished.add_done_callback(lambda _: holdings.discard(self))
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._is_over = True
@@ -169,11 +105,10 @@ class Tenure:
         deadline = now() + limits.LOCK_RELEASE_TIMEOUT
         while token and now() < deadline:
             try:
-                with closing(
-                    _Stream(self._gateway, await self.failover.find_store(deadline), is_resuming=True)
-                ) as stream:
+                store = await self.failover.find_store(deadline)
+                with closing(Duplex(self._gateway, store, "Lock", LockResponse, is_urgent=True)) as stream:
                     await stream.send(request, deadline)
-                    await stream.release(deadline)
+                    await stream.finish(deadline, LockRequest(release=True))
                 return
             except SkerryError as error:
                 # LOCK_LOST means that the lock is free. The next acquisition reports any other final error.
@@ -183,7 +118,7 @@ class Tenure:
     async def _hold_at(self, store: Store) -> None:
         """Acquires or resumes the lock, and returns once it is released."""
         interval = self._request.ttl_ms / 1000 * limits.LOCK_CONFIRM_SHARE
-        stream, token = _Stream(self._gateway, store, is_resuming=self.acquired.done()), 0
+        stream, token = Duplex(self._gateway, store, "Lock", LockResponse, is_urgent=self.acquired.done()), 0
         try:
             # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
             interruptions = [] if self.acquired.done() else [self._released]
@@ -196,7 +131,7 @@ class Tenure:
                 await wait_until(min(self._valid_until, sent_at + interval), self._released, stream.ended)
                 if stream.ended.done():
                     raise stream.to_error()
-            await stream.release(self._valid_until)
+            await stream.finish(self._valid_until, LockRequest(release=True))
         finally:
             stream.close()
             self._unconfirmed_token = 0 if self.acquired.done() else token
@@ -224,11 +159,18 @@ class AsyncLock:
     """
 
     def __init__(
-        self, gateway: Gateway, tenures: set[Tenure], name: Key, ttl: Duration, timeout: Duration | None
+        self,
+        gateway: Gateway,
+        holdings: set[Holding],
+        name: Key,
+        ttl: Duration,
+        timeout: Duration | None,
+        value: object,
     ) -> None:
         self.name = name
         self._gateway = gateway
-        self._tenures = tenures
+        self._holdings = holdings
+        self._value_json = "" if value is None else encode_json(value)
         self._encoded_name = encode_key(name)
         self._ttl = to_seconds(ttl, "ttl")
         if self._ttl < limits.LOCK_TTL_MIN:
@@ -277,13 +219,14 @@ class AsyncLock:
             name=self._encoded_name,
             ttl_ms=round(self._ttl * 1000),
             no_wait=not wait,
+            value_json=self._value_json,
             will_confirm=True,
             heartbeat_ms=limits.HEARTBEAT_MS,
         )
         self._is_in_use, self._tenure, self._owner = True, None, caller
         try:
             await cluster.open(min(deadline, now() + cluster.timeout))
-            tenure = self._tenure = Tenure(self._gateway, request, self._tenures)
+            tenure = self._tenure = Tenure(self._gateway, request, self._holdings)
             await wait_until(deadline, tenure.acquired, tenure.task)
             if tenure.acquired.done():
                 self._last_acquired = self._last_begun

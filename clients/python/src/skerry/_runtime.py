@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Coroutine
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from skerry._errors import SkerryError, closed_error
 from skerry._limits import BACKOFF_FIRST, BACKOFF_MAX
@@ -69,6 +69,14 @@ async def wait_until(deadline: float, *futures: asyncio.Future[Any]) -> None:
     if not any(future.done() for future in futures):
         timeout = None if deadline == float("inf") else max(0, deadline - now())
         await asyncio.wait(futures, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+
+
+class Holding(Protocol):
+    """A lock or lease, which its client releases when it closes."""
+
+    finished: asyncio.Future[None]
+
+    def release(self) -> None: ...
 
 
 class Tasks:

@@ -127,6 +127,20 @@ def encode_value(value: object) -> tuple[bytes, int]:
     return data, tag
 
 
+def keep_encoding(old: Entry | None, value: object) -> object:
+    """A counter or a text stays one, although it was read as a plain int or str."""
+    if old is not None and old._tag == _COUNTER and isinstance(value, int) and not isinstance(value, bool):
+        return Counter(value)
+    return Text(value) if old is not None and old._tag == _TEXT and isinstance(value, str) else value
+
+
+def encode_json(value: object) -> str:
+    data, tag = encode_value(value)
+    if tag != _JSON:
+        raise invalid_argument("value", "CODEC", "the value of a lock must be one that json.dumps() accepts")
+    return data.decode()
+
+
 def _encode(value: object) -> tuple[bytes, int]:
     if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value), _BYTES

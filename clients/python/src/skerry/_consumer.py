@@ -1,0 +1,172 @@
+"""The stream of a queue's consumer. The store claims, renews and retries the messages."""
+
+import asyncio
+import math
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+from skerry import _limits as limits
+from skerry._duplex import Duplex
+from skerry._errors import SkerryError
+from skerry._gateway import Failover, Gateway
+from skerry._proto import gateway_pb2 as pb
+from skerry._runtime import logger, now, wait_until
+from skerry._store import Store
+from skerry._values import Entry, Raw
+
+
+class Message:
+    """One delivery of a message."""
+
+    def __init__(self, delivery: pb.Delivery) -> None:
+        self.id = delivery.id
+        """It is the same in every delivery. Use it to recognize a message that was already handled."""
+        self.attempt = delivery.attempt
+        """It counts the deliveries of the message from 1."""
+        self.enqueued_at = delivery.enqueued_at_ms / 1000
+        """In seconds since the Unix epoch."""
+        self.last_error = delivery.last_error or None
+        """The error of the last failed attempt. A dead letter keeps it."""
+        self.expired = False
+        """It becomes true when the client learns that another consumer may receive the message."""
+        self._content = Entry(b"", delivery.value, delivery.tag, 0, 0)
+
+    @property
+    def value(self) -> Any:
+        """It is decoded like the value of an entry, so an unreadable one fails only its handler."""
+        return self._content.value
+
+    @property
+    def raw(self) -> Raw:
+        return self._content.raw
+
+    def __repr__(self) -> str:
+        return f"Message(id={self.id!r}, attempt={self.attempt})"
+
+
+class Delivery:
+    def __init__(self, delivery: pb.Delivery, outbox: asyncio.Queue[pb.ConsumeRequest]) -> None:
+        self.id = delivery.delivery_id
+        self.message = Message(delivery)
+        self.outbox = outbox
+        self.handler: asyncio.Task[None] | None = None
+
+    def expire(self) -> None:
+        if not self.message.expired and self.handler is not None:
+            self.handler.cancel()
+        self.message.expired = True
+
+
+def describe_failure(message: Message, error: BaseException) -> str:
+    """Logs the error of a handler, and returns the text that is stored with the message."""
+    logger.warning(
+        "the handler of the message %s has failed in attempt %d", message.id, message.attempt, exc_info=error
+    )
+    try:
+        text = f"{type(error).__name__}: {error}"
+    except Exception:  # The message must be settled even if __str__ fails.
+        text = type(error).__name__
+    return text[: limits.FAILURE_TEXT_MAX].encode(errors="replace").decode()
+
+
+class Consumer:
+    """Passes each delivery to `dispatch`, and must be told its outcome. It continues at another store."""
+
+    def __init__(self, gateway: Gateway, start: pb.StartConsumer, dispatch: Callable[[Delivery], None]) -> None:
+        self._gateway = gateway
+        self._start = start
+        self._dispatch = dispatch
+        self._failover = Failover(gateway)
+        # Those of failed streams stay here until their handlers have returned.
+        self._unsettled: set[Delivery] = set()
+        self._settled = asyncio.Event()
+        self._outbox: asyncio.Queue[pb.ConsumeRequest] = asyncio.Queue()
+        self._is_stopping = self._is_aborted = False
+        self.task = gateway.cluster.tasks.spawn(self._run())
+
+    async def _run(self) -> None:
+        while True:
+            # A message that is claimed for a busy consumer would only wait.
+            while len(self._unsettled) >= self._start.concurrency:
+                self._settled.clear()
+                await self._settled.wait()
+            if self._is_stopping:
+                return
+            try:
+                await self._consume_at(await self._failover.find_store(math.inf))
+            except SkerryError as error:
+                if not await self._failover.recover(error, math.inf):
+                    raise
+
+    async def _consume_at(self, store: Store) -> None:
+        if self._is_stopping:
+            return
+        outbox = self._outbox = asyncio.Queue()
+        outbox.put_nowait(pb.ConsumeRequest(start=self._start))
+        interval = self._start.visibility_timeout_ms / 1000 / limits.CONFIRMATIONS_PER_VISIBILITY_TIMEOUT
+        with closing(Duplex(self._gateway, store, "Consume", pb.ConsumeResponse, on_response=self._receive)) as stream:
+            writer = self._gateway.cluster.tasks.spawn(self._write(stream, outbox))
+            try:
+                while not stream.ended.done():
+                    await wait_until(now() + interval, stream.ended)
+                    if outbox.empty():
+                        outbox.put_nowait(pb.ConsumeRequest(confirm=True))
+                if not self._is_stopping:
+                    raise stream.to_error()
+            finally:
+                writer.cancel()
+                for delivery in self._unsettled:
+                    delivery.expire()
+
+    async def _write(self, stream: Duplex[pb.ConsumeResponse], outbox: asyncio.Queue[pb.ConsumeRequest]) -> None:
+        while True:
+            await stream.write(await outbox.get())
+
+    def _receive(self, response: pb.ConsumeResponse) -> None:
+        self._failover.succeeded()
+        if response.HasField("delivery"):
+            delivery = Delivery(response.delivery, self._outbox)
+            self._unsettled.add(delivery)
+            if self._is_aborted:
+                self.settle(delivery, "the consumer was interrupted")
+            else:
+                self._dispatch(delivery)
+        elif response.HasField("expired"):
+            for delivery in self._unsettled:
+                if delivery.id == response.expired and delivery.outbox is self._outbox:
+                    delivery.expire()
+        elif response.HasField("warning"):
+            logger.warning("a consumer has failed and will retry: %s", response.warning)
+
+    def settle(self, delivery: Delivery, failure: str | None) -> None:
+        if delivery in self._unsettled:
+            self._unsettled.remove(delivery)
+            self._settled.set()
+            if failure is None:
+                delivery.outbox.put_nowait(pb.ConsumeRequest(ack=delivery.id))
+            else:
+                fail = pb.FailDelivery(delivery_id=delivery.id, error=failure)
+                delivery.outbox.put_nowait(pb.ConsumeRequest(fail=fail))
+
+    def stop(self) -> None:
+        """Stops claiming messages. The task ends once the store has recorded all outcomes."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            self._outbox.put_nowait(pb.ConsumeRequest(stop=True))
+
+    async def abort(self) -> None:
+        """Cancels the handlers and waits for them, and then briefly for the store to record the outcomes."""
+        self._is_aborted = True
+        self.stop()
+        try:
+            handlers = [one.handler for one in self._unsettled if one.handler is not None]
+            for delivery in list(self._unsettled):
+                delivery.expire()
+                if delivery.handler is None:
+                    self.settle(delivery, "the consumer was interrupted")
+            if handlers:
+                await asyncio.wait(handlers)
+            await wait_until(now() + limits.LOCK_RELEASE_TIMEOUT, self.task)
+        finally:
+            self.task.cancel()
