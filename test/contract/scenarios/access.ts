@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { idempotencyTag } from '../../../src/net/wire/client_rows.js';
+import { idempotencyTag, queueTag } from '../../../src/net/wire/client_rows.js';
 import { CallFailure } from '../../frontends/gateway/support.js';
 import { Cast, hangMs, inTime, type Role } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
@@ -105,5 +105,8 @@ export async function checkAccess(t: Test, stage: Stage, names: readonly EntryPo
   });
   const exported = (await stage.skerry('kv export', tokens.admin)).split('\n');
   t.ok(records > 0, 'the keyspace has idempotency records');
-  t.equal(exported.length, (await admin.pages({ keysOnly: true })).flat().length, 'an export has no internal record');
+  // The messages of queues are the users' data, so an export has them.
+  const queued = await admin.count({ range: { prefix: Buffer.of(queueTag) }, reservedKeys: true });
+  const entries = (await admin.pages({ keysOnly: true })).flat().length;
+  t.equal(exported.length, entries + queued, 'an export has no internal record');
 }

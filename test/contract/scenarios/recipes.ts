@@ -80,9 +80,12 @@ export async function checkFrozenClient(t: Test, stage: Stage, names: readonly E
     const append = { op: 'append', key: key('contended'), value: 'x' } as const;
     const transaction = client.attempt({ ...append, pauseMs: 600, timeoutMs: ttlMs });
     void Promise.allSettled([transaction]);
-    const freezing = sleep(1_500).then(() => void client.worker.signal?.('SIGSTOP'));
+    const freezing = sleep(1_500).then(() => client.worker.signal?.('SIGSTOP'));
     const overwrite = (): Promise<unknown> => observer.run({ op: 'put', key: append.key, value: '' });
-    for (const endMs = performance.now() + 1_500; performance.now() < endMs; await sleep(50)) await overwrite();
+    for (const endMs = performance.now() + 1_500; performance.now() < endMs;) {
+      await overwrite();
+      await sleep(50);
+    }
     await freezing;
     await observer.run({ ...append, value: 'y' });
     assert.equal((await rival).value, 'job');
