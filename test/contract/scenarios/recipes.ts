@@ -10,7 +10,7 @@ const ttlMs = 4_000;
 
 export async function checkRecipes(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
   const cast = new Cast(t, stage, names);
-  const shared = { key: 'recipes/text', queue: 'recipes/queue' };
+  const shared = { key: '0/text', queue: '0/queue' };
   const letters = new Map(cast.roles.map((role, at) => [role, Array.from('abcd', (letter) => `${letter}${at} `)]));
   const all = [...letters.values()].flat().sort();
   await cast.each('appends to the key of all', (role) =>
