@@ -69,16 +69,22 @@ function listRangeNodes(frontend: Frontend, { leader, followers }: SlotRange): N
   return [first, ...others].filter((node) => node !== null);
 }
 
-function listSlots({ frontend }: RedisSession): Reply {
-  return slotRanges(frontend.client.shards()).map((range) => [
+/** Every store serves every slot, so stale routes will do. The cache is empty only if placement was busy. */
+async function findSlotRanges({ client }: Frontend): Promise<SlotRange[]> {
+  const cached = client.shards();
+  return slotRanges(cached.length > 0 ? cached : await client.listShards());
+}
+
+async function listSlots({ frontend }: RedisSession): Promise<Reply> {
+  return (await findSlotRanges(frontend)).map((range) => [
     range.first,
     range.last,
     ...listRangeNodes(frontend, range).map(({ storeId, host, port }) => [host, port, formatNodeId(storeId), []]),
   ]);
 }
 
-function listShards({ frontend }: RedisSession): Reply {
-  return slotRanges(frontend.client.shards()).map((range) => {
+async function listShards({ frontend }: RedisSession): Promise<Reply> {
+  return (await findSlotRanges(frontend)).map((range) => {
     const nodes = listRangeNodes(frontend, range).map(
       ({ storeId, host, port }, at) =>
         new Pairs([
@@ -99,8 +105,8 @@ function listShards({ frontend }: RedisSession): Reply {
 }
 
 /** CLUSTER NODES. Every store appears as the master of the slots that it leads. */
-function listNodes({ frontend }: RedisSession): Reply {
-  const ranges = slotRanges(frontend.client.shards()).map((range) => ({
+async function listNodes({ frontend }: RedisSession): Promise<Reply> {
+  const ranges = (await findSlotRanges(frontend)).map((range) => ({
     ...range,
     node: listRangeNodes(frontend, range)[0],
   }));
