@@ -7,6 +7,8 @@ import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
 export const shardsPerCommandMax: number = 512;
 /** Maximum shards that one command removes from a dropped keyspace, which takes tens of milliseconds. */
 export const shardsPerDropMax: number = 2_048;
+/** The pause after which the leader takes the next step of a drop by itself. */
+export const dropResumeMs: number = 1_000;
 /** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */
 export const splitKeysMax = hashShardsMax - 1;
 /** Maximum replicas of one shard. Larger groups cost more than their fault tolerance is worth. */

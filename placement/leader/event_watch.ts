@@ -38,8 +38,8 @@ export class EventWatch {
     this.#log = log;
     const { stores, keyspaces, clusterVersion } = view.state;
     for (const store of stores.all()) this.#remember(store);
-    for (const { keyspaceId, name, phase } of keyspaces.all())
-      if (phase !== 'planning') this.#keyspaces.set(keyspaceId, name);
+    for (const { keyspaceId, name, phase, isDropped } of keyspaces.all())
+      if (phase !== 'planning' || isDropped === true) this.#keyspaces.set(keyspaceId, name);
     this.#activeVersion = clusterVersion.active;
   }
 

@@ -48,7 +48,7 @@ export class KeyspaceAllowances {
   update(): AllowanceChanges {
     const { state, census, ageMs } = this.#view;
     const changes: AllowanceChanges = { onAllStores: [], byStore: new Map() };
-    const hasWaited = ageMs > quotaSizesWaitMs;
+    const hasWaited = ageMs > quotaSizesWaitMs && (this.#hasWaited || this.#view.hasShardReports());
     const isSameCluster = this.#storeCount === state.stores.size && this.#hasWaited === hasWaited;
     this.#storeCount = state.stores.size;
     this.#hasWaited = hasWaited;

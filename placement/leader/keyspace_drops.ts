@@ -1,7 +1,7 @@
 import { gradualDropVersion } from '../../src/model/cluster_version.js';
 import type { DropKeyspace } from '../../src/net/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
-import { shardsPerDropMax } from '../limits.js';
+import { dropResumeMs, shardsPerDropMax } from '../limits.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StateChanges } from '../state/state_changes.js';
@@ -33,6 +33,8 @@ export async function removeKeyspace(
 export class KeyspaceDrops {
   /** The removed shards of the keyspaces that are being dropped, by keyspace and store. */
   readonly #removed = new Map<number, Map<number, number[]>>();
+  /** When the current pause of each drop was first seen. */
+  readonly #pausedSinceMs = new Map<number, number>();
   readonly #operators: OperatorTable;
   readonly #send: (storeId: number, drop: DropKeyspace) => void;
 
@@ -47,9 +49,23 @@ export class KeyspaceDrops {
       if (state.keyspaces.get(keyspaceId) !== undefined) continue;
       const removed = this.#removed.get(keyspaceId);
       this.#removed.delete(keyspaceId);
+      this.#pausedSinceMs.delete(keyspaceId);
       for (const { storeId } of state.stores.all())
         this.#send(storeId, { keyspaceId, shardIds: removed?.get(storeId) ?? [] });
     }
+  }
+
+  /** Returns the keyspaces whose drop needs another step, because the request that began it has failed. */
+  takeStalled(state: ClusterState, nowMs: number): number[] {
+    const stalled: number[] = [];
+    for (const keyspaceId of this.#removed.keys()) {
+      if (state.keyspaces.get(keyspaceId)?.isDropped !== true) continue;
+      const sinceMs = this.#pausedSinceMs.get(keyspaceId);
+      if (sinceMs !== undefined && nowMs - sinceMs < dropResumeMs) continue;
+      if (sinceMs !== undefined) stalled.push(keyspaceId);
+      this.#pausedSinceMs.set(keyspaceId, nowMs);
+    }
+    return stalled;
   }
 
   #collect(state: ClusterState, { droppedShards }: StateChanges): void {
@@ -59,6 +75,7 @@ export class KeyspaceDrops {
     for (const { shardId, keyspaceId, replicas } of droppedShards) {
       const byStore = this.#removed.get(keyspaceId) ?? new Map<number, number[]>();
       this.#removed.set(keyspaceId, byStore);
+      this.#pausedSinceMs.delete(keyspaceId);
       for (const { storeId } of moved.has(shardId) ? state.stores.all() : replicas) {
         const shardIds = byStore.get(storeId);
         if (shardIds === undefined) byStore.set(storeId, [shardId]);

@@ -76,8 +76,11 @@ export class KeyspaceProgress {
     const { state } = this.#options.view;
     for (const [keyspaceId, { unannounced }] of this.#creations) {
       const missing = (id: number): boolean => !held.has(id) && !unannounced.has(id);
-      const shards = [...state.shards.in(keyspaceId)].filter((shard) => missing(shard.shardId));
-      this.#announce(shards, storeId);
+      const shards = [...state.shards.idsOn(storeId)].filter(missing).flatMap((id) => state.shards.get(id) ?? []);
+      this.#announce(
+        shards.filter((shard) => shard.keyspaceId === keyspaceId),
+        storeId,
+      );
     }
   }
 

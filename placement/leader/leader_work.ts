@@ -14,6 +14,7 @@ import {
   scrubResultsPerCommandMax,
   inconsistenciesMax,
   shardsPerCommandMax,
+  shardsPerDropMax,
   slowCheckMs,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
@@ -382,6 +383,8 @@ export class LeaderWork {
     this.view.expireHeldLoads();
     this.planner.tick();
     this.#keyspaces.tick();
+    for (const keyspaceId of this.#drops.takeStalled(this.view.state, this.view.nowMs))
+      this.#background({ kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax });
     if (this.#options.settings.scrub.isDue()) this.scrubber.startRound();
     this.scrubber.tick();
     this.recovery.tick();

@@ -78,6 +78,8 @@ export const mirrorLineageVersion = 7;
 
 /** The first version in which placement removes the shards of a dropped keyspace with several commands. */
 export const gradualDropVersion = 8;
+/** The first version in which a stored limit of 0 on repairs or moves scales with the cluster. */
+export const scaledLimitsVersion: number = gradualDropVersion;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -5,7 +5,10 @@ import { type Allowances, type CatalogUpdate, PlacementService } from '../../src
 import { streamedNumbersMax } from '../../src/net/transport/limits.js';
 import { deferDecoding, DeferredRequest, limitRequests } from '../../src/net/transport/port/request_bounds.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
-import { allowanceIntervalMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
+import { ClusterSettings } from '../../placement/leader/cluster_settings.js';
+import type { ClusterState } from '../../placement/state/cluster_state.js';
+import { KeyspaceAllowances } from '../../placement/leader/keyspace_allowances.js';
+import { allowanceIntervalMs, quotaSizesWaitMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
 import { KeyspaceLimiters } from '../../store/quotas/keyspace_limiter.js';
 import { assertMatch } from '../support/assertions.js';
@@ -142,4 +145,43 @@ t.test('a frame that is decoded later still has a bound on its elements', async 
   assertMatch(t, decode(noLongerLed), { noLongerLed: [1] });
   t.equal(decode(Buffer.alloc(2 * streamedNumbersMax, noLongerLed)), null);
   t.match(errors.join(), /the allowed number of elements/);
+});
+
+t.test('the leader finishes a drop whose request has failed halfway', async (t) => {
+  const cluster = await SeededCluster.start(3);
+  const { scripted, member } = cluster;
+  const { keyspaceId } = must(cluster.addKeyspace('old', 4)[0], 'a shard');
+  await scripted.group.clock.resolve(member.proposer.propose({ kind: 'shrinkKeyspace', keyspaceId, count: 1 }));
+  await scripted.until('the keyspace is gone', () => member.state.wasDropped(keyspaceId));
+  t.equal(member.state.shards.size, 0);
+});
+
+t.test('a limit of 0 is rejected while a member of release 0.3.0 could take it literally', async (t) => {
+  const { member, work } = await SeededCluster.start(3);
+  const older = new ClusterSettings(
+    () =>
+      Object.create(member.state, {
+        clusterVersion: { value: { active: 7, required: 7 } },
+        metadata: { value: member.state.metadata },
+      }) as ClusterState,
+    () => 0,
+    { ...work.settings.values, sizes: work.settings.values.shards, times: work.view.times },
+  );
+  for (const name of ['limits.repairs_per_store', 'limits.moves_in_cluster']) {
+    t.throws(() => older.toCommand({ [name]: '0' }), /cluster version 8/);
+    t.doesNotThrow(() => work.settings.toCommand({ [name]: '0' }));
+  }
+});
+
+t.test('a new leader does not lift a quota while the first reports are still arriving', async (t) => {
+  const cluster = await SeededCluster.start(3);
+  cluster.addKeyspace('full', 2);
+  await cluster.scripted.call(AdminService.setKeyspaceLimits, { keyspace: 'full', storageBytes: 2 ** 30 });
+  const { view } = cluster.work;
+  await cluster.scripted.group.clock.advance(quotaSizesWaitMs + 1_000);
+  const decide = (hasReports: boolean): boolean | undefined => {
+    view.hasShardReports = () => hasReports;
+    return new KeyspaceAllowances(view).forStore(1, 'all').keyspaces[0]?.quotaReached;
+  };
+  t.strictSame([decide(false), decide(true)], [undefined, false]);
 });
