@@ -158,13 +158,14 @@ def test_a_process_that_gevent_has_patched_gets_the_remedy(cluster: Cluster) -> 
         import sys, types
 
         sys.modules["gevent.monkey"] = types.SimpleNamespace(is_module_patched=lambda name: name == "threading")
-        for call in (kv.connect, lambda: asyncio.run(skerry.AsyncClient(placement).connect())):
+        calls = [lambda: kv.transaction(print), lambda: kv.queue("a").consume(print), kv.lease().__enter__]
+        for call in (kv.connect, lambda: asyncio.run(skerry.AsyncClient(placement).connect()), *calls):
             try:
                 call()
             except skerry.FailedPreconditionError as error:
                 print(error.reason)
     """
-    assert run_program(cluster, code) == ["GEVENT", "GEVENT"]
+    assert run_program(cluster, code) == ["GEVENT"] * 5
 
 
 def test_a_pool_thread_whose_acquire_failed_can_release_a_later_acquisition(cluster: Cluster) -> None:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
-from clusters import TIMEOUT, Cluster, raises, read
+from clusters import TIMEOUT, Cluster, eventually, raises, read
 
 import skerry
 from skerry import AsyncTransaction as Tx
@@ -182,3 +182,22 @@ async def test_a_lost_commit(kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyP
     else:
         await kv.transaction(body)
     assert (len(runs), await read(kv, ("lost", lost))) == (2 if lost == "request" else 1, 1)
+
+
+async def test_a_response_counts_if_its_stream_ends_before_the_write_has_returned(
+    kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write = Duplex.write
+
+    async def write_slowly(stream: Any, request: Any) -> None:
+        await write(stream, request)
+        if request.commit:
+            await eventually(stream._responses.qsize)
+            stream.is_rejected = True
+            stream.ended.cancel()
+            monkeypatch.undo()
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr(Duplex, "write", write_slowly)
+    await kv.transaction(lambda tx: tx.increment("overtaken"))
+    assert await read(kv, "overtaken") == 1

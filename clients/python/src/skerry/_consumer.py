@@ -112,7 +112,7 @@ class Consumer:
                     await wait_until(now() + interval, stream.ended)
                     if outbox.empty():
                         outbox.put_nowait(pb.ConsumeRequest(confirm=True))
-                if not self._is_stopping:
+                if not self._is_stopping or stream.ended.cancelled() or stream.ended.exception() is not None:
                     raise stream.to_error()
             finally:
                 writer.cancel()

@@ -69,6 +69,9 @@ class Duplex(Generic[Response]):
             await wait_until(deadline, exchange, self.ended, *interruptions)
             if exchange.done() and not exchange.cancelled():
                 return exchange.result()
+            # gRPC may report a response, and the end of the stream, before it completes the write.
+            if not self._responses.empty():
+                return self._responses.get_nowait()
             raise self.to_error()
         finally:
             exchange.cancel()
