@@ -28,7 +28,7 @@ const native = {
 };
 const python: EntryPoint = {
   model: 'native',
-  hasRecipes: false,
+  hasRecipes: true,
   limits: { ...native, timeoutMs: dayMs },
   samples: ['False', 'infinity', 'an unpaired surrogate'],
 };

@@ -12,7 +12,9 @@ import math
 import os
 import pickle
 import sys
-from collections.abc import Callable
+import threading
+import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
@@ -21,10 +23,49 @@ import skerry
 
 LINE_BYTES_MAX = 64 << 20
 THREADS_MAX = 256
+POLL_INTERVAL = 0.01
 
 
 def to_key(key: Any) -> skerry.Key:
     return key if isinstance(key, str) else tuple(key)
+
+
+class SteppedConsumer:
+    """The handler of each message runs until the following next(), and then succeeds."""
+
+    def __init__(self, worker: "Worker", queue: Any, visibility_timeout: float) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.stop = threading.Event() if worker.is_blocking else asyncio.Event()
+        self.deliveries: asyncio.Queue[tuple[object, threading.Event] | None] = asyncio.Queue()
+        self.finished = threading.Event()
+        handler = self.handle_blocking if worker.is_blocking else self.handle
+        consume = worker.call(queue.consume, handler, stop=self.stop, visibility_timeout=visibility_timeout)
+        self.task = asyncio.create_task(consume)
+        self.task.add_done_callback(lambda _: self.deliveries.put_nowait(None))
+
+    def wait(self, message: skerry.Message) -> Iterator[float]:
+        finished = threading.Event()
+        self.loop.call_soon_threadsafe(self.deliveries.put_nowait, (message.value, finished))
+        while not finished.is_set():
+            if message.expired or self.stop.is_set():
+                raise RuntimeError("cancelled")
+            yield POLL_INTERVAL
+
+    def handle_blocking(self, message: skerry.Message) -> None:
+        for pause in self.wait(message):
+            time.sleep(pause)
+
+    async def handle(self, message: skerry.Message) -> None:
+        for pause in self.wait(message):
+            await asyncio.sleep(pause)
+
+    async def next(self) -> object:
+        self.finished.set()
+        if (delivery := await self.deliveries.get()) is None:
+            self.task.result()
+            raise skerry.SkerryError("CLIENT_CLOSED", "the consumer has stopped")
+        value, self.finished = delivery
+        return value
 
 
 class Worker:
@@ -91,7 +132,10 @@ class Worker:
                 return await self.read(self.streams[request["handle"]])
             case "cancel":
                 stream = self.streams.pop(request["handle"])
-                await call(stream.close if self.is_blocking else stream.aclose)
+                if isinstance(stream, SteppedConsumer):
+                    stream.stop.set()
+                else:
+                    await call(stream.close if self.is_blocking else stream.aclose)
                 return {}
             case "list":
                 found = kv.range(start=key, keys_only=True, timeout=timeout)
@@ -99,7 +143,58 @@ class Worker:
                 return {"keys": [str(entry.key) for entry in entries]}
             case "sample":
                 return {"applied": await self.try_sample(key, request["name"])}
+        return await self.run_recipe(request, key, timeout)
+
+    async def run_recipe(self, request: dict[str, Any], key: skerry.Key, timeout: float | None) -> dict[str, object]:
+        kv, call = self.kv, self.call
+        match request["op"]:
+            case "getMany":
+                entries = await call(kv.get_many, request["keys"], timeout=timeout)
+                return {"values": [entry and entry.value for entry in entries]}
+            case "count":
+                return {"value": await call(kv.count, key, timeout=timeout)}
+            case "deleteRange":
+                await call(kv.delete_range, key, timeout=timeout)
+                return {}
+            case "append":
+                return {"value": await call(kv.transaction, self.build_append(key, request), timeout=timeout)}
+            case "enqueue":
+                await call(kv.queue(key).enqueue, request["value"], timeout=timeout)
+                return {}
+            case "consume":
+                return await self.follow(request["id"], SteppedConsumer(self, kv.queue(key), request["ttlMs"] / 1000))
+            case "lease":
+                lease = self.locks[request["id"]] = kv.lease(request["ttlMs"] / 1000)
+                self.lock_threads[request["id"]] = ThreadPoolExecutor(1)
+                await call(kv.put, key, request["value"], lease=lease, timeout=timeout)
+                return {}
+            case "holder":
+                return {"token": (await call(kv.lock_holder, key, timeout=timeout)).token}
+            case "watchLock":
+                return await self.follow(request["id"], kv.watch_lock(key))
         raise ValueError(f"unknown op {request['op']}")
+
+    def build_append(self, key: skerry.Key, request: dict[str, Any]) -> Callable[[Any], object]:
+        pause = request.get("pauseMs", 0) / 1000
+
+        def write(tx: skerry.Transaction | skerry.AsyncTransaction, entry: skerry.Entry | None) -> object:
+            text = (entry.value if entry else "") + request["value"]
+            tx.put(key, text)
+            if "queue" in request:
+                tx.enqueue(request["queue"], request["value"])
+            return text
+
+        def append_blocking(tx: skerry.Transaction) -> object:
+            entry = tx.get(key)
+            time.sleep(pause)
+            return write(tx, entry)
+
+        async def append(tx: skerry.AsyncTransaction) -> object:
+            entry = await tx.get(key)
+            await asyncio.sleep(pause)
+            return write(tx, entry)
+
+        return append_blocking if self.is_blocking else append
 
     def build_atomic(self, request: dict[str, Any]) -> Any:
         write = self.kv.atomic()
@@ -116,7 +211,11 @@ class Worker:
         return await self.read(stream)
 
     async def read(self, stream: Any) -> dict[str, object]:
+        if isinstance(stream, SteppedConsumer):
+            return {"value": await stream.next()}
         batch = await self.call(stream.next)
+        if isinstance(batch, skerry.LockHolder):
+            return {"value": "held" if batch.held else "free"}
         if batch is None:
             raise skerry.SkerryError("CLIENT_CLOSED", "the stream has ended")
         changes = batch if isinstance(batch, list) else batch.changes
