@@ -37,7 +37,7 @@ t.test("pip installs the client outside the checkout, where the README's example
   const cluster = await clusterFor(t, { stores: 1 });
   await cluster.createKeyspace('default', { shards: 2 });
   const examples = [...readFileSync(join(pythonClientRoot, 'README.md'), 'utf8').matchAll(/```python\n(.*?)```/gs)];
-  t.equal(examples.length, 2);
+  t.equal(examples.length, 4);
   for (const [, code = ''] of examples) {
     const printed = [...code.matchAll(/print\(.* {2}# (.*)/g)].map(([, line]) => line);
     const output = await runProgram([installed, '-W', 'error', '-c', code], directory, cluster.environment);
