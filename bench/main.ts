@@ -12,6 +12,7 @@ const workloads: Readonly<Record<string, string>> = {
   compare: 'puts and gets compared with etcd and dragonboat',
   application: 'contention, transactions and YCSB through connect()',
   python: 'gets of the Python client compared with unary calls',
+  fairness: 'the shares of services in TypeScript, Go and Python that update one key',
   put: 'durable puts through the byte-level client',
   get: 'linearizable gets through the byte-level client',
   'local-reads': 'reads with a staleness bound while the leader is far away',

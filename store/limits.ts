@@ -83,6 +83,8 @@ export const resolvedKeysMax = 1_024;
 export const resolvedBytesMax = 4 * 1024 * 1024;
 /** The memory of all reservations of a store. Above it, transactions are told to retry later. */
 export const reservedBytesMax = 64 * 1024 * 1024;
+/** The checks of a write that a leader compares with cached rows before it makes the write wait. */
+export const outdatedChecksMax = 4;
 /** How long a reservation can be renewed, in milliseconds. It bounds the delay from a stuck client. */
 export const reservationHoldMsMax = 60_000;
 /** Read locks on one key. Their row must fit in a snapshot chunk. */

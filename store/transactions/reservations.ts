@@ -7,12 +7,19 @@ import { keyLocked, serverIsBusy } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/net/gen/skerry/v1/kv.js';
 import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
+import { readRevision } from '../../src/net/wire/row_codec.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
 import { leaderError } from '../kv/wrong_replica.js';
-import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
+import {
+  busyRetryAfterMs,
+  opOverheadBytes,
+  outdatedChecksMax,
+  reservationHoldMsMax,
+  reservedBytesMax,
+} from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
-import { takesLocks } from './keyed_step.js';
+import { findLockOwner, takesLocks } from './keyed_step.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
 
@@ -28,6 +35,17 @@ interface Reservation extends DeadlineEntry {
   call: KvCall | null;
   /** The encoded key whose row is sent with the grant, if the client has asked for that. */
   readonly rowKey: Uint8Array | undefined;
+  /** Names the session or the writer for whose retry it holds the keys. Null for a transaction. */
+  readonly heldFor: string | null;
+}
+
+const emptyResult = { applied: true, current: null, revision: 0, failedChecks: [], findings: [] } as const;
+
+/** A write that waits for a reservation. */
+interface DelayedWrite {
+  readonly footprint: Footprint;
+  /** Proposes the write, unless that has happened already. */
+  readonly start: () => void;
 }
 
 /** Returns the row of an encoded key if the shard can serve a linearizable read of it from memory. */
@@ -44,6 +62,10 @@ type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
  * Two kinds of writes never wait here, which rules out deadlocks. A write of a transaction that has a
  * reservation proceeds immediately. A step of two-phase commit without one fails, because it may hold locks
  * elsewhere.
+ *
+ * A client also reserves keys for a caller whose checked writes keep failing (retry_turns.ts). Such a
+ * reservation can admit every write of its session to those keys, because the caller's retry waits behind
+ * them in the client. It can also name its writer, so that the gateway of another store can use it.
  */
 export class Reservations {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
@@ -52,6 +74,10 @@ export class Reservations {
   /** Only shards with claims have a queue. */
   readonly #queues = new Map<number, WaitQueue>();
   readonly #reservations = new Map<string, Reservation>();
+  /** The granted reservations by `heldFor`. */
+  readonly #turns = new Map<string, Set<Reservation>>();
+  /** The writes that wait, by shard and session. */
+  readonly #delayed = new Map<string, Set<DelayedWrite>>();
   #bytes = 0;
 
   constructor(runtime: Pick<Runtime, 'nowMs'>, deadlines: DeadlineWheel, readNow: ReadNow) {
@@ -66,13 +92,26 @@ export class Reservations {
   }
 
   execute(call: KvCall, step: ReserveStep): void {
+    if (step.writer !== 0 && (step.renew || step.release)) {
+      this.#executeForWriter(call, step);
+      return;
+    }
     const name = reservationName(call.op.shardId, step.id?.sessionId ?? 0, step.id?.number ?? 0);
     const existing = this.#reservations.get(name);
     if (existing !== undefined && step.renew) this.#renew(existing);
     // A second request after a merge would otherwise wait behind claims that wait for the first.
     else if (existing !== undefined) this.#end(existing);
-    if (step.renew || step.release) call.complete(ResultKind.write, encodeWritten(0));
-    else this.#reserve(call, name, step);
+    if (!step.renew && !step.release) this.#reserve(call, name, step);
+    else call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, applied: existing !== undefined }));
+  }
+
+  #executeForWriter(call: KvCall, { writer, writes, release }: ReserveStep): void {
+    const footprint = { reads: emptyKeySet, ranges: [], writes: new Set(writes.map(bytesToMapKey)) };
+    const turn = this.#findTurn(writerName(call.op.shardId, writer), footprint);
+    const grantedMs = turn?.grantedMs ?? null;
+    if (turn !== undefined && release) this.#end(turn);
+    const revision = grantedMs === null ? 0 : 1 + Math.floor(this.#runtime.nowMs() - grantedMs);
+    call.complete(ResultKind.write, encodeWritten(revision));
   }
 
   /** True if no write has to wait, which is the usual case. */
@@ -94,19 +133,48 @@ export class Reservations {
       ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
       writes: toMapKeys(write.keys),
     };
-    if (queue === undefined || write.command.reservation !== undefined || !queue.isHeldAgainst(footprint)) propose();
-    else if (step !== null) call.failAsLocked(call.key);
-    else {
-      call.beginLockWait(call.key);
-      this.#claimFor(call, footprint, propose);
+    if (queue === undefined || write.command.reservation !== undefined || !queue.isHeldAgainst(footprint)) {
+      propose();
+      return;
     }
+    const session = sessionName(call.op.shardId, findLockOwner(step)?.sessionId ?? write.command.sessionId);
+    if (this.#findTurn(session, footprint) !== undefined || this.#isOutdated(call, write)) propose();
+    else if (step !== null) call.failAsLocked(call.key);
+    else this.#delay(call, session, footprint, propose);
+  }
+
+  #delay(call: KvCall, session: string, footprint: Footprint, propose: () => void): void {
+    const start = (): void => {
+      if (removeFrom(this.#delayed, session, delayed)) propose();
+    };
+    const delayed = { footprint, start };
+    addTo(this.#delayed, session, delayed);
+    call.onDone(() => removeFrom(this.#delayed, session, delayed));
+    call.beginLockWait(call.key);
+    this.#claimFor(call, footprint, start);
+  }
+
+  #findTurn(heldFor: string, footprint: Footprint): Reservation | undefined {
+    for (const one of this.#turns.get(heldFor) ?? []) if (usesReservedKey(footprint, one)) return one;
+    return undefined;
+  }
+
+  /** Whether a check of the write is certain to fail. The write then disturbs no reservation. */
+  #isOutdated(call: KvCall, { command, checkKeys }: ShardWrite): boolean {
+    return checkKeys.slice(0, outdatedChecksMax).some((key, at) => {
+      const revision = command.checks?.[at]?.revision ?? 0;
+      const row = revision === 0 ? null : this.#readNow(call, toEncodedKey(key));
+      return row !== null && readRevision(row) > revision;
+    });
   }
 
   /** Ends the reservation of a transaction that has committed, without waiting for its client to do so. */
-  committed(shardId: number, { command }: ShardWrite): void {
+  committed(shardId: number, { command, keys }: ShardWrite): void {
     if (command.reservation === undefined) return;
     const reservation = this.#reservations.get(reservationName(shardId, command.sessionId, command.reservation));
-    if (reservation !== undefined) this.#end(reservation);
+    // The gateway records a failed check under another key, and keeps the reservation for the retry.
+    const footprint = { reads: emptyKeySet, ranges: [], writes: toMapKeys(keys) };
+    if (reservation !== undefined && usesReservedKey(footprint, reservation)) this.#end(reservation);
   }
 
   /** Blocks new locks on the keys of a call that has repeatedly waited for locks, until it is complete. */
@@ -127,7 +195,8 @@ export class Reservations {
     this.#getQueue(shardId).add(claim);
   }
 
-  #reserve(call: KvCall, name: string, { reads, writes, ranges, returnRow }: ReserveStep): void {
+  #reserve(call: KvCall, name: string, step: ReserveStep): void {
+    const { reads, writes, ranges, returnRow } = step;
     const { shardId, body } = call.op;
     const bytes = body.length + (1 + reads.length + writes.length + ranges.length) * opOverheadBytes;
     if (this.#bytes + bytes > reservedBytesMax) {
@@ -152,6 +221,7 @@ export class Reservations {
       grantedMs: null,
       call,
       rowKey,
+      heldFor: toHeldFor(shardId, step),
     };
     this.#reservations.set(name, reservation);
     this.#bytes += bytes;
@@ -178,10 +248,12 @@ export class Reservations {
     this.#deadlines.add(reservation, reservationMs);
     const current =
       reservation.rowKey !== undefined && call.hasCapacity ? this.#readNow(call, reservation.rowKey) : null;
-    call.complete(
-      ResultKind.write,
-      encodeWriteResult({ applied: true, current, revision: 0, failedChecks: [], findings: [] }),
-    );
+    call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, current }));
+    if (reservation.heldFor === null) return;
+    addTo(this.#turns, reservation.heldFor, reservation);
+    for (const { footprint, start } of this.#delayed.get(reservation.heldFor) ?? []) {
+      if (usesReservedKey(footprint, reservation)) start();
+    }
   }
 
   #renew(reservation: Reservation): void {
@@ -194,6 +266,7 @@ export class Reservations {
   #end(reservation: Reservation): void {
     if (this.#reservations.get(reservation.name) !== reservation) return;
     this.#reservations.delete(reservation.name);
+    if (reservation.heldFor !== null) removeFrom(this.#turns, reservation.heldFor, reservation);
     this.#bytes -= reservation.bytes;
     this.#deadlines.remove(reservation);
     this.#release(reservation.shardId, reservation.claim);
@@ -217,6 +290,36 @@ export class Reservations {
 
 function reservationName(shardId: number, sessionId: number, number: number): string {
   return `${shardId}/${sessionId}/${number}`;
+}
+
+function sessionName(shardId: number, sessionId: number): string {
+  return `${shardId}/${sessionId}`;
+}
+
+function writerName(shardId: number, writer: number): string {
+  return `${shardId}/writer ${writer}`;
+}
+
+function toHeldFor(shardId: number, { id, admitsSession, writer }: ReserveStep): string | null {
+  if (admitsSession) return sessionName(shardId, id?.sessionId ?? 0);
+  return writer === 0 ? null : writerName(shardId, writer);
+}
+
+function usesReservedKey({ reads, writes }: Footprint, { claim }: Reservation): boolean {
+  for (const keys of [writes, reads]) for (const key of keys) if (claim.footprint.writes.has(key)) return true;
+  return false;
+}
+
+function addTo<T>(index: Map<string, Set<T>>, name: string, item: T): void {
+  index.set(name, (index.get(name) ?? new Set<T>()).add(item));
+}
+
+/** Returns whether the item was there. */
+function removeFrom<T>(index: Map<string, Set<T>>, name: string, item: T): boolean {
+  const items = index.get(name);
+  if (items?.delete(item) !== true) return false;
+  if (items.size === 0) index.delete(name);
+  return true;
 }
 
 function toMapKeys(engineKeys: readonly Buffer[]): Set<string> {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 
 	"skerry"
 )
@@ -27,6 +28,27 @@ func (s skerryClient) run(r request) (*recorder, error) {
 			_, err := s.client.Get(ctx, string(appendKey(nil, key)))
 			return err
 		}), nil
+	case "checked update":
+		return run.runCallers(func(ctx context.Context, _, _ int) error { return s.updateWithCheck(ctx) }), nil
 	}
 	return nil, unknownOperation(r)
+}
+
+// updateWithCheck adds 1 to the number that the "update" operation of the Node.js generator changes.
+func (s skerryClient) updateWithCheck(ctx context.Context) error {
+	key := skerry.Tuple{"updated"}
+	for {
+		var number int
+		entry, err := s.client.Get(ctx, key)
+		if err == nil {
+			err = entry.Value.Decode(&number)
+		}
+		if err != nil && !errors.Is(err, skerry.ErrNotFound) {
+			return err
+		}
+		result, err := s.client.Atomic().Check(key, entry.Revision).Put(key, number+1).Commit(ctx)
+		if err != nil || result.Applied {
+			return err
+		}
+	}
 }

@@ -1,4 +1,4 @@
-"""The load generator of `npm run bench -- python`: load.py client|unary PLACEMENT
+"""The load generator of the benchmarks `python` and `fairness`: load.py client|unary PLACEMENT
 
 bench/support/load/protocol.ts defines its input and output. The keyspace is `default`.
 """
@@ -51,8 +51,19 @@ def unary_get(kv: skerry.AsyncClient) -> Get:
     return get
 
 
-async def measure(get: Get, request: dict[str, Any]) -> dict[str, object]:
+async def update_with_check(kv: skerry.AsyncClient) -> None:
+    """Adds 1 to the number that the `update` operation of the Node.js generator changes."""
+    key = ("updated",)
+    while True:
+        entry = await kv.get(key)
+        revision, number = (0, 0) if entry is None else (entry.revision, entry.value)
+        if (await kv.atomic().check(key, revision).put(key, number + 1).commit()).applied:
+            return
+
+
+async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> dict[str, object]:
     keys = [f"user{number}" for number in range(request["keys"])]
+    is_update = request["operation"] == "checked update"
     start = time.perf_counter() + request["settleSeconds"]
     end = start + request["seconds"]
     latencies: list[float] = []
@@ -63,12 +74,13 @@ async def measure(get: Get, request: dict[str, Any]) -> dict[str, object]:
         nonlocal succeeded, measured
         while (began := time.perf_counter()) < end:
             try:
-                value = await get(keys[int(random.random() * len(keys))])
+                if is_update:
+                    await update_with_check(kv)
+                elif len(await get(keys[int(random.random() * len(keys))]) or b"") != request["valueBytes"]:
+                    errors.append("a preloaded value is missing")
+                    continue
             except (skerry.SkerryError, grpc.aio.AioRpcError) as error:
                 errors.append(str(error))
-                continue
-            if value is None or len(value) != request["valueBytes"]:
-                errors.append("a preloaded value is missing")
                 continue
             succeeded += 1
             if (finished := time.perf_counter()) >= start:
@@ -87,7 +99,7 @@ async def main(kind: str, placement: str) -> None:
         get = {"client": batched_get, "unary": unary_get}[kind](kv)
         print("ready", flush=True)
         while line := await asyncio.to_thread(sys.stdin.readline):
-            print(json.dumps(await measure(get, json.loads(line))), flush=True)
+            print(json.dumps(await measure(kv, get, json.loads(line))), flush=True)
 
 
 if __name__ == "__main__":

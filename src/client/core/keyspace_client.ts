@@ -220,10 +220,15 @@ export class KeyspaceClient {
 
   transaction<T>(
     body: (transaction: RawTransaction) => T | Promise<T>,
-    options: TransactionCallOptions = noOptions,
+    options: TransactionCallOptions<T> = noOptions,
   ): Promise<Committed<T>> {
     // A constant declaration cannot be generic. The committed value is the one that `body` returned.
-    return this.#calls.invoke(transactionCall, body, options) as Promise<Committed<T>>;
+    return this.#calls.invoke(transactionCall, body, options as TransactionCallOptions) as Promise<Committed<T>>;
+  }
+
+  /** Whether keys are held for the next checked write of this writer (transactions/retry_turns.ts). */
+  hasTurn(writer: string): boolean {
+    return this.#calls.transactions.turns.hasTurn(writer);
   }
 
   /** Returns the cached shards, between which there may be gaps. */

@@ -4,10 +4,10 @@ import type { Committed, TransactionRequest } from './transactions/runner.js';
 import { type Call, toBatchContext } from './call.js';
 
 /** The public options of a transaction, and the switches that the frontends need. */
-export interface TransactionCallOptions
+export interface TransactionCallOptions<T = unknown>
   extends
     BaseTransactionOptions,
-    Pick<TransactionRequest<unknown>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent'> {}
+    Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent' | 'checked'> {}
 
 type Body = TransactionRequest<unknown>['body'];
 type Parsed = Pick<TransactionRequest<unknown>, 'body' | 'keys' | 'after'>;
@@ -18,6 +18,7 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     'keys',
     'requestTimeoutMs',
     'isIndependent',
+    'checked',
     'report',
     'after',
     'allowUnlockedRanges',
@@ -38,5 +39,6 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
       allowUnlockedRanges: options.allowUnlockedRanges,
       requestTimeoutMs: options.requestTimeoutMs,
       isIndependent: options.isIndependent,
+      checked: options.checked,
     }),
 };

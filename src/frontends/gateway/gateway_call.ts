@@ -24,7 +24,10 @@ export interface GatewayOptions {
   readonly logger: Logger;
 }
 
-export type GrpcCall = Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext' | 'getDeadline'>;
+export type GrpcCall = Pick<
+  ServerUnaryCall<unknown, unknown>,
+  'metadata' | 'getAuthContext' | 'getDeadline' | 'getPeer'
+>;
 
 const anyGrant: AccessNeed = { of: 'anything', grant: 'read' };
 /** The errors of a connection to a keyspace that depend on its existence or its state. */
@@ -40,6 +43,7 @@ export class GatewayCall {
    * True once a stream has begun to commit. Whatever then ends it must not report that nothing was applied.
    */
   mayHaveWritten = false;
+  readonly #grpc: GrpcCall;
   readonly #options: GatewayOptions;
   readonly #pool: KeyspacePool;
   readonly #token: string | null;
@@ -55,6 +59,7 @@ export class GatewayCall {
   constructor(options: GatewayOptions, pool: KeyspacePool, grpc: GrpcCall) {
     this.#options = options;
     this.#pool = pool;
+    this.#grpc = grpc;
     this.#token = parseBearerToken(grpc.metadata.get(authorizationKey)[0]?.toString() ?? '');
     const tokenHash = this.#token === null ? null : hashToken(this.#token);
     this.#caller = new FrontendCaller(options.admit, { identity: getCallIdentity(grpc), tokenHash });
@@ -72,6 +77,12 @@ export class GatewayCall {
   /** The name of the caller, or empty if access control is disabled. @throws SkerryError */
   get user(): string {
     return this.#caller.authenticate()?.user ?? '';
+  }
+
+  /** The caller's user, host and gRPC library. Unlike its connection, these are the same at every store. */
+  get origin(): string {
+    const host = this.#grpc.getPeer().replace(/:\d+$/, '');
+    return JSON.stringify([this.user, host, this.#grpc.metadata.get('user-agent')[0]?.toString()]);
   }
 
   /** The time until the caller's deadline, or Infinity. @throws SkerryError DEADLINE_EXCEEDED */

@@ -52,7 +52,12 @@ export async function writeOnce(
     addRecord(transaction, key, header, WriteResponse.encode(response).finish());
     return response;
   };
-  const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true };
+  const listFailed = ({ failedChecks, lostLocks }: WriteResponse): number[] => [
+    ...failedChecks,
+    ...lostLocks.map((at) => request.checks.length + at),
+  ];
+  const checked = plan.checks.length === 0 ? undefined : { ...toWriter(call), checks: plan.checks, listFailed };
+  const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true, checked };
   const { value: response, revision } = await client.transaction(body, options);
   return response.applied && response.revision === 0 ? { ...response, revision } : response;
 }
@@ -130,6 +135,11 @@ export async function resolveTransaction(
     return { committed, revision: committed ? record.revision : 0 };
   };
   return (await client.transaction(body, { ...call.operationOptions(), isIndependent: true })).value;
+}
+
+function toWriter({ origin }: GatewayCall): { readonly writer: string; readonly writerId: number } {
+  const writerId = digest(origin).readUInt32BE() || 1;
+  return { writer: `gateway ${writerId}`, writerId };
 }
 
 function toRecordKey(identity: readonly string[]): Buffer {

@@ -311,8 +311,9 @@ export class Connection extends RedisSession {
     };
     const { queues, waiters } = this.frontend;
     const serveWaiters = (): void => command.adds && waiters.serve(command.adds(args), task.database ?? 0);
-    if (command.readsOtherKeys?.(args) === true) {
-      this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, settle })));
+    const isInTurn = command.access === 'read' && this.isInTurn;
+    if (isInTurn || command.readsOtherKeys?.(args) === true) {
+      this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, isInTurn, settle })));
       serveWaiters();
       return;
     }

@@ -20,7 +20,7 @@ import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import type { Scripts } from './scripts/scripts.js';
 import type { Settings } from './settings.js';
-import type { SlotQueues } from './slot_queues.js';
+import type { SlotQueues, Task } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
 
 /** The state that all connections to a store's Redis port share. */
@@ -94,6 +94,8 @@ export abstract class RedisSession implements RedisCaller {
   transaction: OpenTransaction | null = null;
   /** The revisions of the watched keys, with 0 for a key that did not exist. */
   readonly watched = new Map<string, { readonly database: number; readonly key: Buffer; readonly revision: number }>();
+  /** True if the latest EXEC has found a watched key changed. */
+  hasLostWatch = false;
   readonly subscriptions = {
     channel: new Map<string, Buffer>(),
     pattern: new Map<string, Buffer>(),
@@ -135,6 +137,16 @@ export abstract class RedisSession implements RedisCaller {
   get isSubscribed(): boolean {
     const { channel, pattern, shard } = this.subscriptions;
     return channel.size + pattern.size + shard.size > 0;
+  }
+
+  /** The name under which the client tracks this connection's failed EXECs. */
+  get writer(): string {
+    return `redis ${this.id}`;
+  }
+
+  /** True while keys are held for the retry of a failed EXEC. */
+  get isInTurn(): boolean {
+    return this.hasLostWatch && this.frontend.client.hasTurn(this.writer);
   }
 
   /** The name of the authenticated user, or `default` if there is none. */
@@ -220,9 +232,14 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   /** Runs a task on the slots of these keys, without batching it with other commands. */
-  onKeys(keys: readonly Buffer[], run: (found: Keys) => Reply | Promise<Reply>): Promise<Reply> {
+  onKeys(
+    keys: readonly Buffer[],
+    run: (found: Keys) => Reply | Promise<Reply>,
+    extras: Pick<Task, 'checked' | 'isInTurn'> = {},
+  ): Promise<Reply> {
     return new Promise((settle) => {
       this.frontend.queues.submit({
+        ...extras,
         keys: [],
         slots: distinctSlots(keys),
         database: this.database,

@@ -2,6 +2,7 @@ import { toMapKey } from '../../model/encoded_key.js';
 import { must } from '../../base/assert.js';
 import { within } from '../../base/runtime.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
+import type { CheckedWrite } from '../../client/core/transactions/retry_turns.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
 import type { RedisCommand } from './commands/command.js';
@@ -48,6 +49,10 @@ export interface Task extends BatchTask {
   readonly isExclusive?: boolean;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
   readonly single?: SingleRow | undefined;
+  /** Set for an EXEC with watched keys. */
+  readonly checked?: CheckedWrite<unknown> | undefined;
+  /** True if the task skips the queues, whose tasks may be waiting for the end of its connection's turn. */
+  readonly isInTurn?: boolean;
   /** Called once. */
   readonly settle: (reply: Reply) => void;
 }
@@ -81,6 +86,10 @@ export class SlotQueues {
   }
 
   submit(task: Task): void {
+    if (task.isInTurn === true) {
+      void this.#run([task]).then(([reply = null]) => task.settle(reply));
+      return;
+    }
     const { single, slots } = task;
     const first = must(slots[0], 'a task has a slot');
     if (single !== undefined && this.#runNow(single, first, task)) return;
@@ -297,6 +306,7 @@ export class SlotQueues {
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
         isIndependent: true,
+        checked: tasks[0]?.checked,
       },
     );
     for (const [task, rows] of value.changedRows) this.#sharedRows.record(task, [...rows]);

@@ -6,7 +6,8 @@ import { argumentBytesMax, redisKeyBytesMax } from '../../../src/frontends/redis
 import { RedisError, type Reply } from '../../../src/frontends/redis/protocol/reply.js';
 import type { Task } from '../../../src/frontends/redis/slot_queues.js';
 import { assertMatch } from '../../support/assertions.js';
-import { queuesFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
+import { queuesFor, redisFor } from './support.js';
 
 t.test('a failing command does not fail the others in its batch', async (t) => {
   const { queues } = await queuesFor(t);
@@ -88,4 +89,28 @@ t.test('commands that arrive while a batch waits for its keys join it, and do no
   const attemptsOfFirst = attempts.size;
   t.strictSame(await Promise.all(late), ['new', 'new']);
   t.equal(attempts.size, attemptsOfFirst, 'the late commands needed no transaction of their own');
+});
+
+furtherTest(t, 'a WATCH loop commits although other connections keep changing its key', async (t) => {
+  const { connect } = await redisFor(t);
+  const watcher = connect();
+  let isOver = false;
+  let increments = 0;
+  const rivals = Array.from({ length: 3 }, async () => {
+    const redis = connect();
+    for (; !isOver; increments++) await redis.incr('stock');
+  });
+  // Without turns this loop never ends, because an increment runs between any two of its commands.
+  for (let commits = 0; commits < 3;) {
+    await watcher.watch('stock');
+    const stock = Number(await watcher.get('stock'));
+    const replies = await watcher
+      .multi()
+      .set('stock', stock + 1_000_000)
+      .exec();
+    if (replies !== null) commits++;
+  }
+  isOver = true;
+  await Promise.all(rivals);
+  t.equal(Number(await watcher.get('stock')), 3_000_000 + increments);
 });

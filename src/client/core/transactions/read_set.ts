@@ -101,6 +101,19 @@ export class ReadSet {
     return fetched;
   }
 
+  /**
+   * Removes the keys of `checks` from the read set if all of `failed` can never pass again, because their
+   * keys have had later revisions. That result holds whatever happens to the keys, so it needs no validation.
+   */
+  forgetFailedChecks(checks: readonly Check[], failed: readonly number[]): void {
+    const isFinal = (check: Check | undefined): boolean =>
+      check !== undefined &&
+      check.revision !== 0 &&
+      (this.keys.get(this.toMapKey(check.key))?.row?.revision ?? 0) > check.revision;
+    if (failed.length === 0 || !failed.every((at) => isFinal(checks[at]))) return;
+    for (const { key } of checks) this.keys.delete(this.toMapKey(key));
+  }
+
   addRange(range: RangeRead): void {
     if (this.ranges.length === transactionRangesMax) throw tooManyReads(`${transactionRangesMax} ranges`);
     this.ranges.push(range);

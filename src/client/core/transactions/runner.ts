@@ -21,6 +21,7 @@ import { contentionError, LocalQueue } from './local_queue.js';
 import type { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
+import { type CheckedWrite, RetryTurns, type RetryTurn } from './retry_turns.js';
 import { type CallbackHistory, RunningCallbacks } from './running_callbacks.js';
 import type { BufferedMutation } from './write_buffer.js';
 
@@ -46,6 +47,8 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
    * expire, and it is not checked for the mistakes of applications.
    */
   readonly isIndependent?: boolean | undefined;
+  /** Set if the callback verifies the checks of a frontend's caller, who retries if they fail. */
+  readonly checked?: CheckedWrite<T> | undefined;
 }
 
 export interface RunnerOptions {
@@ -59,6 +62,8 @@ interface Progress extends CallbackHistory {
   footprint: Footprint | null;
   claim: Claim | null;
   reservation: Reservation | null;
+  /** While the transaction runs in its writer's turn, it needs no claim or reservation of its own. */
+  turn: RetryTurn | null;
   /** The number of attempts that failed although they had a local claim from their start. */
   remoteConflicts: number;
   /** The counts of the first attempt, until the second has used them. */
@@ -77,6 +82,7 @@ interface Progress extends CallbackHistory {
  */
 export class TransactionRunner {
   readonly core: ClientCore;
+  readonly turns: RetryTurns;
   readonly #local: LocalQueue;
   readonly #callbacks: RunningCallbacks;
   readonly #policy: ContentionPolicy | null;
@@ -84,11 +90,19 @@ export class TransactionRunner {
   constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime);
+    this.turns = new RetryTurns(core, this.#local);
     this.#callbacks = new RunningCallbacks(core.runtime);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
   }
 
-  async run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
+  run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
+    const { checked, context } = request;
+    if (checked === undefined) return this.#run(request, null);
+    const listFailed = ({ value }: Committed<T>): readonly number[] => checked.listFailed(value);
+    return this.turns.run({ ...checked, listFailed }, context, (turn) => this.#run(request, turn));
+  }
+
+  async #run<T>(request: TransactionRequest<T>, turn: RetryTurn | null): Promise<Committed<T>> {
     const { runtime } = this.core;
     const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
     const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
@@ -96,6 +110,7 @@ export class TransactionRunner {
       footprint,
       claim: null,
       reservation: null,
+      turn,
       remoteConflicts: 0,
       counts: [],
       selfConflict: null,
@@ -103,10 +118,12 @@ export class TransactionRunner {
     this.checkWrite(request.keys, (key) => key);
     try {
       for (;;) {
-        await this.#waitForKeys(progress, request);
+        if (progress.turn?.timer === null) progress.turn = null;
+        if (progress.turn === null) await this.#waitForKeys(progress, request);
         const hadClaim = progress.claim !== null;
         // The writes that wait for a reservation may fill the client's queues.
-        const context: BatchContext = { ...request.context, lane: progress.reservation === null ? 'queued' : 'direct' };
+        const lane = (progress.turn ?? progress).reservation === null ? 'queued' : 'direct';
+        const context: BatchContext = { ...request.context, lane };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const beganMs = runtime.nowMs();
         const counts = this.#policy?.mayReuseCounts(beganMs) === true ? progress.counts : [];
@@ -138,6 +155,7 @@ export class TransactionRunner {
 
   close(): void {
     this.#local.close();
+    this.turns.close();
     this.#callbacks.close();
   }
 
@@ -168,9 +186,9 @@ export class TransactionRunner {
     request: TransactionRequest<T>,
     context: BatchContext,
   ): Promise<Committed<T> | null> {
-    const { body, allowUnlockedRanges } = request;
+    const { body, allowUnlockedRanges, checked } = request;
     const { reads, requirements } = transaction;
-    const reservation = progress.reservation?.number;
+    const reservation = (progress.turn ?? progress).reservation?.number;
     const commit = (write: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
       const { mutations = [], checks = reads.checks(), report, after } = write;
       const merged = { mutations, checks, report, after, ranges: reads.ranges, reservation, allowUnlockedRanges };
@@ -196,11 +214,13 @@ export class TransactionRunner {
       if (isFatal(error) || (await validate())) throw error;
       return null;
     }
+    if (checked !== undefined) reads.forgetFailedChecks(checked.checks, checked.listFailed(value));
     if (mutations.length + requirements.length === 0) {
       return (await validate()) ? { value, revision: 0, findings: [] } : null;
     }
     this.checkWrite(mutations, ({ key }) => key);
-    if (progress.footprint === null && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
+    const hasWaited = progress.footprint !== null || progress.turn !== null;
+    if (!hasWaited && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
     const { applied, revision, findings, failedChecks } = await commit({
       mutations,
@@ -231,11 +251,11 @@ export class TransactionRunner {
   }
 
   /** Fetches the keys of the last attempt together, which shortens the time for which others must wait. */
-  async #prefetch({ reads }: TransactionAttempt, { footprint, reservation }: Progress): Promise<void> {
+  async #prefetch({ reads }: TransactionAttempt, { footprint, reservation, turn }: Progress): Promise<void> {
     if (footprint === null || footprint.reads.size > limits.prefetchedKeysMax) return;
     for (const name of footprint.reads) {
       const known = this.#policy?.takeRow(name);
-      if (known !== undefined && reservation === null) reads.assume(known.key, known.row);
+      if (known !== undefined && reservation === null && turn === null) reads.assume(known.key, known.row);
     }
     const { partitioning } = this.core.keyspace;
     const granted = reservation?.takeRow();

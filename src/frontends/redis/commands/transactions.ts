@@ -1,5 +1,6 @@
 import type { OpenTransaction, RedisSession, SessionCommands } from '../frontend.js';
 import type { Keys } from '../data/keys.js';
+import { keyRow } from '../data/rows.js';
 import { timeSliceMs, watchedKeysMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -47,7 +48,7 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   const watchName = (key: Buffer): string => `${database} ${key.toString('latin1')}`;
   const all = new Set([...session.watched.keys(), ...keys.map(watchName)]);
   if (all.size > watchedKeysMax) throw new RedisError(`ERR a connection can watch at most ${watchedKeysMax} keys`);
-  return session.onKeys(keys, async (keyAccess) => {
+  const run = async (keyAccess: Keys): Promise<Reply> => {
     await keyAccess.prepare(keys);
     for (const key of keys) {
       const name = watchName(key);
@@ -56,7 +57,8 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
       }
     }
     return ok;
-  });
+  };
+  return session.onKeys(keys, run, { isInTurn: session.isInTurn });
 }
 
 async function execute(session: RedisSession): Promise<Reply> {
@@ -71,19 +73,32 @@ async function execute(session: RedisSession): Promise<Reply> {
   const keys = transaction.commands.flatMap(({ command, args }) => extractKeys(command, args));
   const all = [...watched.map(({ key }) => key), ...keys];
   if (transaction.commands.length === 0 && all.length === 0) return [];
-  const executed = session.onKeys(all, async (keyAccess) => {
+  let changed: number[] = [];
+  const run = async (keyAccess: Keys): Promise<Reply> => {
+    changed = [];
     await keyAccess.prepare(watched.filter(({ database }) => database === keyAccess.database).map(({ key }) => key));
-    for (const { database, key, revision } of watched) {
-      if ((await keyAccess.inDatabase(database).revision(key)) !== revision) return noArray;
+    for (const [at, { database, key, revision }] of watched.entries()) {
+      if ((await keyAccess.inDatabase(database).revision(key)) === revision) continue;
+      changed = [at];
+      return noArray;
     }
     const replies = await runAll(keyAccess, transaction, session);
     keyAccess.tx.afterCommit(() => (session.database = keyAccess.database));
     return replies;
-  });
+  };
+  const checks = watched.map(({ database, key, revision }) => ({ key: keyRow(key, database), revision }));
+  const checked = checks.length === 0 ? undefined : { writer: session.writer, checks, listFailed: () => changed };
+  const isInTurn = checked !== undefined && session.isInTurn;
+  const { database } = session;
+  const executed = session.onKeys(all, run, { checked, isInTurn });
+  // Blocked clients are served by tasks that follow this one in the queues, unless it has skipped them.
+  if (isInTurn) await executed;
   for (const { command, args } of transaction.commands) {
-    if (command.adds !== undefined) session.frontend.waiters.serve(command.adds(args), session.database);
+    if (command.adds !== undefined) session.frontend.waiters.serve(command.adds(args), database);
   }
-  return executed;
+  const reply = await executed;
+  session.hasLostWatch = changed.length > 0;
+  return reply;
 }
 
 async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisSession): Promise<Reply> {

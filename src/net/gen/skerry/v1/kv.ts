@@ -476,11 +476,26 @@ export interface ReserveStep {
   reads: Uint8Array[];
   ranges: EncodedRange[];
   writes: Uint8Array[];
-  /** If one of these is set, the step refers to the existing reservation with this id, and is answered at once. */
+  /**
+   * If one of these is set, the step refers to the existing reservation with this id, and is answered at once.
+   * The result's `applied` is false if the reservation has already ended.
+   */
   renew: boolean;
   release: boolean;
   /** If true and there is exactly one key in `reads`, the result's `current` may contain its row (see ValueResult). */
   returnRow: boolean;
+  /**
+   * If true, the leader does not delay the session's own writes to the keys in `writes` once it has granted the
+   * reservation. A client sends its writes to a key in order, so a delayed one would block the one that it awaits.
+   */
+  admitsSession: boolean;
+  /**
+   * If not 0, it identifies the caller of the gateway for whose retry the keys are reserved. That retry may reach
+   * another store. With `renew` or `release`, the step refers to the granted reservation of this writer that has
+   * one of the keys in `writes`, and `renew` does not extend it. The result's `revision` is then its age in
+   * milliseconds plus 1, or 0 if there is none.
+   */
+  writer: number;
 }
 
 /** KeyLocks holds the locks and commit records of one key. It is stored in a row separate from the entry. */
@@ -4008,7 +4023,17 @@ export const ReleaseStep: MessageFns<ReleaseStep> = {
 };
 
 function createBaseReserveStep(): ReserveStep {
-  return { id: undefined, reads: [], ranges: [], writes: [], renew: false, release: false, returnRow: false };
+  return {
+    id: undefined,
+    reads: [],
+    ranges: [],
+    writes: [],
+    renew: false,
+    release: false,
+    returnRow: false,
+    admitsSession: false,
+    writer: 0,
+  };
 }
 
 export const ReserveStep: MessageFns<ReserveStep> = {
@@ -4033,6 +4058,12 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     }
     if (message.returnRow !== false) {
       writer.uint32(56).bool(message.returnRow);
+    }
+    if (message.admitsSession !== false) {
+      writer.uint32(64).bool(message.admitsSession);
+    }
+    if (message.writer !== 0) {
+      writer.uint32(72).uint32(message.writer);
     }
     return writer;
   },
@@ -4106,6 +4137,22 @@ export const ReserveStep: MessageFns<ReserveStep> = {
             message.returnRow = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.admitsSession = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.writer = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4130,6 +4177,8 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     message.renew = object.renew ?? false;
     message.release = object.release ?? false;
     message.returnRow = object.returnRow ?? false;
+    message.admitsSession = object.admitsSession ?? false;
+    message.writer = object.writer ?? 0;
     return message;
   },
 };
