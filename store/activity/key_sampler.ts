@@ -1,7 +1,8 @@
 import { Prng } from '../../src/base/prng.js';
 import { zeroCounts } from '../../src/model/request_counts.js';
 import type { RequestCounts, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
-import type { ShardKeys } from '../shard/shard_keys.js';
+import { decodeNextKey, type ScanOp } from '../../src/net/wire/kv_codec.js';
+import type { SplitSample } from '../shard/load_split_key.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { contendedKeysMax, keySamplesMin, keySamplesPerInterval, sampledIntervalsKept } from './limits.js';
 
@@ -31,9 +32,9 @@ export class KeySampler {
   #skip = 0;
   #samples = 0;
   #estimatedKeys = 0;
-  /** The sampled engine keys in the order of their requests, of this interval and of the earlier ones. */
-  #sampled: string[] = [];
-  #earlier: string[][] = [];
+  /** The samples in the order of their requests, of this interval and of the earlier ones. */
+  #sampled: SplitSample[] = [];
+  #earlier: SplitSample[][] = [];
 
   /** `rows` may cover only the first keys. */
   read(machine: MeasuredShard, engineKeys: readonly Buffer[], rows: readonly (Buffer | null)[]): void {
@@ -59,14 +60,23 @@ export class KeySampler {
     this.#skip -= accesses;
   }
 
-  /** Samples the start of a scan. It counts for splits, but is not a request for that key. */
-  scan({ shardKeys }: MeasuredShard, range: Parameters<ShardKeys['scanRange']>[0]): void {
-    if (this.#skip === 0) this.#advance(shardKeys.scanRange(range).start.toString('latin1'));
+  /** Samples the range that an encoded page covers. It counts for splits, but is not a request for a key. */
+  scan(
+    { shardKeys }: MeasuredShard,
+    scan: Pick<ScanOp, 'startKey' | 'endKey' | 'prefix' | 'reverse'>,
+    page: Buffer,
+  ): void {
+    if (this.#skip === 0) {
+      const nextKey = decodeNextKey(page);
+      const bound = nextKey.length === 0 ? {} : scan.reverse ? { startKey: nextKey } : { endKey: nextKey };
+      const { start, end } = shardKeys.scanRange({ ...scan, ...bound });
+      this.#advance({ start: start.toString('latin1'), end: end.toString('latin1') });
+    }
     this.#skip--;
   }
 
-  /** The sampled engine keys of the last intervals, oldest first, as latin1 strings. */
-  recentSamples(): readonly (readonly string[])[] {
+  /** The samples of the last intervals, oldest first. */
+  recentSamples(): readonly (readonly SplitSample[])[] {
     return [...this.#earlier, this.#sampled];
   }
 
@@ -106,8 +116,8 @@ export class KeySampler {
     return tracked.counts;
   }
 
-  #advance(name: string): void {
-    this.#sampled.push(name);
+  #advance(sample: SplitSample): void {
+    this.#sampled.push(sample);
     this.#estimatedKeys += this.#period;
     if (++this.#samples % keySamplesPerInterval === 0) this.#period *= 2;
     this.#skip += this.#period === 1 ? 1 : this.#prng.int(1, 2 * this.#period - 1);

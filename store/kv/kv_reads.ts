@@ -155,7 +155,6 @@ export class KvReads {
   scan(call: KvCall, scan: ScanOp): void {
     this.#context.counters.scans++;
     const { op, machine } = call;
-    this.#context.meter.keys.scan(machine, scan);
     const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
       machine.phase === 'normal' &&
@@ -186,8 +185,10 @@ export class KvReads {
           markReached('scan-overtaken');
           inOrder = true;
           this.#batcher.run(read);
-        } else if (Buffer.isBuffer(result)) call.complete(ResultKind.rows, result);
-        else retry(result);
+        } else if (Buffer.isBuffer(result)) {
+          this.#context.meter.keys.scan(machine, scan, result);
+          call.complete(ResultKind.rows, result);
+        } else retry(result);
       },
       range,
     );

@@ -229,6 +229,17 @@ export function decodeAbsenceStamps(body: Buffer): AbsenceStamps | null {
   return stamps.source === 0 ? null : stamps;
 }
 
+/** Returns the nextKey of a RowsResult without decoding its rows. @throws WireError */
+export function decodeNextKey(body: Buffer): Buffer {
+  const reader = new Reader(body);
+  while (reader.more()) {
+    const tag = reader.tag();
+    if (tag === rowsNextKeyTag) return reader.bytes();
+    reader.skip(tag);
+  }
+  return emptyBytes;
+}
+
 /** @throws WireError */
 export function decodeRowsResult(body: Buffer): RowsResult {
   const reader = new Reader(body);

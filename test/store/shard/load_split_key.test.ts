@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Partitioning, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { encodeRowsResult } from '../../../src/net/wire/kv_codec.js';
 import { KeySampler } from '../../../store/activity/key_sampler.js';
 import { loadSplitSamplesMin } from '../../../store/limits.js';
 import { findLoadSplitKey } from '../../../store/shard/load_split_key.js';
@@ -9,22 +10,38 @@ const bounds = { startKey: Buffer.from('b'), endKey: Buffer.from('y') };
 const ordered = Shard.create({ shardId: 1, keyspaceId: 2, partitioning: Partitioning.RANGE, ...bounds });
 const noKey = Buffer.alloc(0);
 
-/** Returns the split key after requests for these keys, of which the first half is in an earlier interval. */
-function split(count: number, keyAt: (at: number) => string, shard = ordered, isScan = false): Buffer | null {
+/** A page of a scan. Without `next`, it reaches the end of its range. */
+interface Page {
+  readonly start?: string;
+  readonly end?: string;
+  readonly next?: string;
+  readonly reverse?: boolean;
+}
+
+/** Returns the split key after these requests, of which the first half is in an earlier interval. */
+function split(count: number, requestAt: (at: number) => string | Page, shard = ordered): Buffer | null {
   const sampler = new KeySampler();
   const machine = { shardId: 1, shard, shardKeys: new ShardKeys(shard) };
   for (let at = 0; at < count; at++) {
     if (at === count / 2) sampler.take();
-    const key = Buffer.from(keyAt(at));
-    if (isScan) sampler.scan(machine, { startKey: key, endKey: noKey });
-    else sampler.read(machine, [machine.shardKeys.engineKey(key)], [null]);
+    const request = requestAt(at);
+    if (typeof request === 'string') {
+      sampler.read(machine, [machine.shardKeys.engineKey(Buffer.from(request))], [null]);
+      continue;
+    }
+    const { start = '', end = '', next = '', reverse = false } = request;
+    const scan = { startKey: Buffer.from(start), endKey: Buffer.from(end), prefix: noKey, reverse };
+    sampler.scan(machine, scan, encodeRowsResult({ rows: [], more: next !== '', nextKey: Buffer.from(next) }));
   }
   return findLoadSplitKey(shard, sampler.recentSamples());
 }
 
 t.test('splits at the median of the requests', async (t) => {
   t.equal(split(200, (at) => `c${at % 10}`)?.toString(), 'c5');
-  t.equal(split(200, (at) => `c${at % 10}`, ordered, true)?.toString(), 'c5', 'scans count');
+  const forward = (at: number): Page => ({ start: `c${at % 10}`, next: `c${at % 10}z` });
+  t.equal(split(200, forward)?.toString(), 'c5', 'scans count');
+  const reverse = (at: number): Page => ({ end: `c${at % 10}z`, next: `c${at % 10}`, reverse: true });
+  t.equal(split(200, reverse)?.toString(), 'c5', 'reverse scans count where they read');
   t.equal(split(400, (at) => (at % 2 === 0 ? 'z' : `c${(at >> 1) % 10}`))?.toString(), 'c5', 'other shards do not');
 });
 
@@ -34,10 +51,12 @@ t.test('separates a hot key from other load', async (t) => {
 });
 
 t.test('finds no key if a split would not spread the load', async (t) => {
-  const cases: Record<string, (at: number) => string> = {
+  const cases: Record<string, (at: number) => string | Page> = {
     'one key': () => 'c',
     'the first key': () => 'b',
     'one key and little else': (at) => (at % 10 === 0 ? `d${at}` : 'c'),
+    'scans to the end of the shard': (at) => ({ start: `c${at % 10}` }),
+    'scans of the whole shard beside other load': (at) => (at % 5 < 3 ? {} : `c${at % 97}`),
     'ascending keys': (at) => `c${1_000 + at}`,
     'descending keys': (at) => `c${9_000 - at}`,
   };
