@@ -53,10 +53,11 @@ function hasPrograms(checks, ...programs) {
 
 async function checkGo() {
   if (!hasPrograms('the checks of the Go client', 'go', 'gofmt')) return;
-  await check('Go format', ['sh', '-c', 'files=$(gofmt -l clients/go bench/go) && ! echo "$files" | grep .']);
+  await check('Go format', ['sh', '-c', 'files=$(gofmt -l clients/go bench/go examples) && ! echo "$files" | grep .']);
   // With the race detector, these commands share their compiled packages with the tests.
   const withRace = ['env', 'GOFLAGS=-race -buildvcs=false'];
   await check('go vet', [...withRace, 'go', '-C', 'clients/go', 'vet', '-tags=cluster', './...']);
+  await check('go vet of the shop', [...withRace, 'go', '-C', 'clients/go', 'vet', '../../examples/shop/restock.go']);
   const directory = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
   await check(
     'generated Go code is up to date (node scripts/generate_go.js)',
@@ -73,6 +74,12 @@ async function checkPython() {
   await check('Python format', inClient('ruff format --check --quiet'));
   await check('Python lint', inClient('ruff check --quiet'));
   await check('Python types', inClient('mypy --no-error-summary'));
+  const shop = '../../examples/shop/shipping.py';
+  const shopChecks = ['ruff format --check', 'ruff check'].map((tool) => `${tool} --quiet --config pyproject.toml`);
+  await check(
+    'Python of the shop',
+    ...[...shopChecks, 'mypy --no-error-summary'].map((tool) => inClient(`${tool} ${shop}`)),
+  );
 }
 
 async function checkAllButLint() {

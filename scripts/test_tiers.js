@@ -56,7 +56,7 @@ export const nightlyParts = {
   },
   contract: {
     subject: 'the guarantees of all clients and frontends, with TLS and without',
-    files: ['contract/', 'clients/mixed.'],
+    files: ['contract/', 'clients/bank.', 'clients/mixed.'],
   },
   tools: {
     subject: 'the benchmarks, the playground and the dashboard',

@@ -57,6 +57,14 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
       readonly pauseMs?: number;
       readonly queue?: string;
     }
+  /** In one transaction, moves 1 from the first of `keys` to the second, sets the key, and enqueues `value`. */
+  | {
+      readonly op: 'transfer';
+      readonly keys: readonly string[];
+      readonly key: string;
+      readonly value: string;
+      readonly queue: string;
+    }
   /** The key is the name of a queue. */
   | { readonly op: 'enqueue'; readonly key: string; readonly value: string }
   /**
@@ -353,6 +361,14 @@ export class JavaScriptWorker extends LocalWorker {
         }, options);
         return { value: appended };
       }
+      case 'transfer':
+        await kv.transaction(async (tx) => {
+          const accounts = await tx.getMany<number>(request.keys);
+          for (const [at, { key, value }] of accounts.entries()) tx.set(key, must(value, 'a balance') + 2 * at - 1);
+          tx.set(request.key, request.value);
+          tx.enqueue(request.queue, request.value);
+        }, options);
+        return {};
       case 'enqueue':
         await kv.enqueue(request.key, request.value, options);
         return {};

@@ -68,6 +68,15 @@ class SteppedConsumer:
         return value
 
 
+async def transfer(request: dict[str, Any], tx: skerry.AsyncTransaction) -> None:
+    for account, change in zip(request["keys"], (-1, 1), strict=True):
+        entry = await tx.get(account)
+        assert entry is not None
+        tx.put(account, entry.value + change)
+    tx.put(request["key"], request["value"])
+    tx.enqueue(request["queue"], request["value"])
+
+
 class Worker:
     """Drives either client. The calls of the blocking one run in threads."""
 
@@ -155,6 +164,9 @@ class Worker:
                 return {"value": await call(kv.count, key, timeout=timeout)}
             case "deleteRange":
                 await call(kv.delete_range, key, timeout=timeout)
+                return {}
+            case "transfer":
+                await kv.transaction(partial(transfer, request), timeout=timeout)
                 return {}
             case "append":
                 return {"value": await call(kv.transaction, self.build_append(key, request), timeout=timeout)}

@@ -27,6 +27,8 @@ func (w *worker) runRecipe(ctx context.Context, r request) (response, error) {
 		return response{}, w.client.DeleteRange(ctx, skerry.Range{Prefix: r.Key})
 	case "append":
 		return w.appendText(ctx, r)
+	case "transfer":
+		return response{}, w.transfer(ctx, r)
 	case "enqueue":
 		_, err := w.client.Queue(r.Key).Enqueue(ctx, r.Value)
 		return response{}, err
@@ -82,6 +84,25 @@ func (w *worker) appendText(ctx context.Context, r request) (response, error) {
 		return tx.Enqueue(w.client.Queue(r.Queue), suffix)
 	})
 	return response{"value": text}, err
+}
+
+func (w *worker) transfer(ctx context.Context, r request) error {
+	return w.client.Transaction(ctx, func(_ context.Context, tx *skerry.Tx) error {
+		for i, key := range r.Keys {
+			var balance int
+			entry, err := tx.Get(key)
+			if err == nil {
+				err = entry.Value.Decode(&balance)
+			}
+			if err == nil {
+				err = tx.Put(key, balance+2*i-1)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return errors.Join(tx.Put(r.Key, r.Value), tx.Enqueue(w.client.Queue(r.Queue), r.Value))
+	})
 }
 
 func (w *worker) consume(r request) *stream {
