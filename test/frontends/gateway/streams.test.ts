@@ -1,11 +1,12 @@
 import { connect } from 'node:http2';
 import t from 'tap';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import type { Runtime } from '../../../src/base/runtime.js';
 import { codecs } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { lockValueBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
-import { stalledChecksMax, streamCheckMs } from '../../../src/frontends/shared/limits.js';
+import { stalledChecksMax } from '../../../src/frontends/shared/limits.js';
 import {
   type Change,
   ChangeType,
@@ -100,7 +101,13 @@ t.test('large changes are divided below the default message limit of a gRPC clie
 
 t.test('under memory pressure, a reader that advances within one response is kept until it stalls', async (t) => {
   const memory = { pressureBytes: 1, bytesMax: Infinity };
-  const streams = new OpenStreams(cluster.connection.runtime ?? nodeRuntime(), () => true, memory);
+  // The test runs the checks, because on a slow machine a timer could fire twice between two reads.
+  let checkStreams = (): void => undefined;
+  const every: Runtime['every'] = (_ms, check) => {
+    checkStreams = check;
+    return { cancel: () => undefined };
+  };
+  const streams = new OpenStreams({ ...nodeRuntime(), every }, () => true, memory);
   const session = connect(`http://${(await gatewayFor(t, cluster, { streams })).address}`);
   t.teardown(() => session.destroy());
   await kv.typed(codecs.bytes).set('large', Buffer.alloc(3_000_000));
@@ -118,12 +125,12 @@ t.test('under memory pressure, a reader that advances within one response is kep
   await Promise.all(readers.map(readSome));
   const { heldBytes } = streams;
   for (let check = 0; check < stalledChecksMax + 2; check++) {
-    await cluster.advance(streamCheckMs);
+    checkStreams();
     await Promise.all(readers.map(readSome));
   }
   t.equal(streams.heldBytes, heldBytes);
   await eventually('a stalled reader is ended', async () => {
-    await cluster.advance(streamCheckMs);
+    checkStreams();
     return streams.heldBytes < heldBytes || null;
   });
 });
