@@ -106,9 +106,14 @@ function append(earlier: readonly BufferedMutation[], next: BufferedMutation): r
   const last = earlier.at(-1);
   if (last === undefined || replacesEntry(next)) return [next];
   if (last.kind === 'touch' && next.kind === 'touch') return earlier.with(-1, next);
-  if (last.kind === 'fold' && next.kind === 'fold' && last.by === next.by && !next.expireInMs) {
+  // The entry exists after `last`, so a mutation that keeps the expiry keeps the one that `last` has left.
+  if (last.kind === 'set' && next.kind === 'set') {
+    return earlier.with(-1, { ...last, value: next.value, tag: next.tag ?? 0 });
+  }
+  if (last.kind === 'fold' && next.kind === 'fold' && last.by === next.by) {
     const operand = foldCounter(next, last.operand);
-    if (operand !== null) return earlier.with(-1, { ...last, operand });
+    const keepsExpiry = !next.expireInMs || next.keepExpiry === true;
+    if (operand !== null) return earlier.with(-1, { ...(keepsExpiry ? last : next), operand });
   }
   return [...earlier, next];
 }
