@@ -7,6 +7,7 @@ import { type Outcome, type Run, simulate } from './simulation.js';
 /** These runs reach the marks that no scenario does. */
 const focusedRuns: readonly Run[] = [
   { seed: 3, focus: 'disks', steps: 120 },
+  { seed: 9, focus: 'disks', steps: 120 },
   { seed: 1, focus: 'shards', steps: 120 },
   { seed: 3, focus: 'shards', steps: 120 },
   { seed: 1, focus: 'stores', steps: 120 },
