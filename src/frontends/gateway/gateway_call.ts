@@ -95,7 +95,7 @@ export class GatewayCall {
     return { timeoutMs: Math.min(this.#leftUntil(this.#operationEndMs), timeoutMsMax), signal: this.signal };
   }
 
-  /** The same for an operation of several requests, to each of which `timeoutMs` would apply anew. */
+  /** The same for an operation of several requests, each of which would otherwise get its own `timeoutMs`. */
   pagedOptions(): OperationOptions {
     const { timeoutMs, signal } = this.operationOptions();
     return { deadline: new Date(this.#options.runtime.wallMs() + timeoutMs), signal };
