@@ -2,7 +2,7 @@ version: v2
 clean: true
 plugins:
   - local: node_modules/ts-proto/protoc-gen-ts_proto
-    out: src/net/gen
+    out: src/gen
     opt:
       - outputServices=grpc-js
       - esModuleInterop=true

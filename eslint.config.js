@@ -2,14 +2,7 @@
 import tseslint from 'typescript-eslint';
 import { layers } from './scripts/layers.js';
 
-const pureFolders = [
-  'src/base',
-  'src/model',
-  'src/consensus/raft',
-  'src/net/wire',
-  'placement/state',
-  'placement/planning',
-];
+const pureFolders = ['src/base', 'src/model', 'src/raft', 'src/net/wire', 'placement/state', 'placement/planning'];
 /** Files in pure directories that are exempt, because they are the boundary to the environment. */
 const boundaryFiles = [
   'src/base/config/load_config.ts',
@@ -152,7 +145,7 @@ export default tseslint.config(
     plugins: { skerry: { rules: { 'hash-private': hashPrivate, layers } } },
     rules: { 'skerry/hash-private': 'error' },
   },
-  { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/net/gen/**', 'bench-results/**'] },
+  { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/gen/**', 'bench-results/**'] },
   ...tseslint.configs.recommended.map((config) => ({ ...config, files: [javaScript] })),
   {
     // No compiler checks these files, so lint also looks for the mistakes that a compiler would find.

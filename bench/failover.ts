@@ -1,5 +1,5 @@
 import { type SkerryClient, SkerryError } from '../src/client/index.js';
-import type { ShardRoute } from '../src/net/gen/skerry/v1/meta.js';
+import type { ShardRoute } from '../src/gen/skerry/v1/meta.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { retryMs, signalMs, writableMsMax } from './support/limits.js';
 import type { ServerProcess } from '../src/tools/local_cluster/server_process.js';

@@ -1,6 +1,6 @@
 import { must } from '../src/base/assert.js';
 import { type ConnectOptions, type ReadOptions, SkerryClient } from '../src/client/index.js';
-import { PlacementPolicy } from '../src/net/gen/skerry/v1/admin.js';
+import { PlacementPolicy } from '../src/gen/skerry/v1/admin.js';
 import { freePorts } from '../src/tools/local_cluster/free_ports.js';
 import { type LocalCluster, startLocalCluster } from '../src/tools/local_cluster/local_cluster.js';
 import { pause } from './support/bench_cluster.js';

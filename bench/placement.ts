@@ -1,6 +1,6 @@
 import { must } from '../src/base/assert.js';
-import { Partitioning, ReplicaRole } from '../src/net/gen/skerry/v1/meta.js';
-import { ShardReport } from '../src/net/gen/skerry/v1/placement.js';
+import { Partitioning, ReplicaRole } from '../src/gen/skerry/v1/meta.js';
+import { ShardReport } from '../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../placement/view/cluster_view.js';
 import { LeaderTable } from '../placement/view/leader_table.js';
 import { ClusterState } from '../placement/state/cluster_state.js';

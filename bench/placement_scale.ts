@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AdminService } from '../src/net/gen/skerry/v1/admin.js';
-import { DashboardService } from '../src/net/gen/skerry/v1/dashboard.js';
-import { DebugService } from '../src/net/gen/skerry/v1/debug.js';
-import { Partitioning } from '../src/net/gen/skerry/v1/meta.js';
+import { AdminService } from '../src/gen/skerry/v1/admin.js';
+import { DashboardService } from '../src/gen/skerry/v1/dashboard.js';
+import { DebugService } from '../src/gen/skerry/v1/debug.js';
+import { Partitioning } from '../src/gen/skerry/v1/meta.js';
 import type { TypedError } from '../src/model/wire_errors.js';
 import type { RpcMethod } from '../src/net/rpc/channel.js';
 import { dialGrpc } from '../src/net/rpc/grpc_channel.js';

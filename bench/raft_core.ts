@@ -1,6 +1,6 @@
 import { must } from '../src/base/assert.js';
-import type { LogEntry } from '../src/consensus/raft/message.js';
-import type { RawNode } from '../src/consensus/raft/raw_node.js';
+import type { LogEntry } from '../src/raft/message.js';
+import type { RawNode } from '../src/raft/raw_node.js';
 import { allocatedBytes, ownCpuMs } from './support/process_meters.js';
 import { electionTicks, heartbeatTicks, RaftGroup } from './support/parts/raft_group.js';
 import type { Figures } from './support/report.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { must } from '../src/base/assert.js';
 import { silentLogger } from '../src/base/logger.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import type { LogEntry } from '../src/consensus/raft/message.js';
+import type { LogEntry } from '../src/raft/message.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { type LogRecord, openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { repeat } from './support/drive.js';

@@ -6,7 +6,7 @@ import { type OptionsOf, workload } from './support/workload.js';
 import { keyPerShard } from './support/shard_keys.js';
 import type { LocalCluster } from '../src/tools/local_cluster/local_cluster.js';
 import { scrape } from './support/prometheus_text.js';
-import { ReplicaRole, StoreState } from '../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole, StoreState } from '../src/gen/skerry/v1/meta.js';
 
 const specs = {
   shards: { kind: 'integer', about: 'shards', default: 3_000, min: 3, max: 16_384 },

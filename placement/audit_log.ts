@@ -1,6 +1,6 @@
 import { appendFileSync } from 'node:fs';
 import type { Logger } from '../src/base/logger.js';
-import type { RangeDeleteRecord } from '../src/net/gen/skerry/v1/activity.js';
+import type { RangeDeleteRecord } from '../src/gen/skerry/v1/activity.js';
 
 /** An administrative call or a range delete, whether it succeeded or failed. */
 export interface AuditEntry {

@@ -32,9 +32,9 @@
  *   the metadata table for other programs (services/metadata_service.ts). Commands are deterministic: they
  *   allocate ids from counters in the state.
  * - The view (view/cluster_view.ts) is not replicated. It holds store heartbeats, shard leaders and
- *   replication progress. A new leader starts with the shard leaders that it mirrored from its predecessor
- *   (view/leader_mirror.ts), and learns the rest from the first frames of the store sessions. It starts no
- *   repairs until every store has had time to report (ClusterView.isWarmedUp).
+ *   replication progress. A new leader starts with the shard leaders that it received from its predecessor
+ *   (view/leader_subscription.ts), and learns the rest from the first frames of the store sessions. It starts
+ *   no repairs until every store has had time to report (ClusterView.isWarmedUp).
  *
  * No handler visits all shards in one call. Sums come from running totals (view/shard_census.ts), and longer
  * work runs in slices (paced_work.ts). test/placement/bounded_work.test.ts counts the work of each handler.

@@ -447,7 +447,7 @@ export const snapshotChunkBytesMax = 512 * 1024;
 /** Maximum reported shard descriptors waiting to be written to the log. */
 export const descriptorBacklogMax = 1 << 20;
 /** The pause between attempts to subscribe to the leader's routes, in milliseconds. */
-export const mirrorRetryMs = 500;
+export const leaderSubscriptionRetryMs = 500;
 /** The pause before a new leader retries its ReadIndex or its initialization, in milliseconds. */
 export const leaderInitRetryMs = 200;
 /** How long a request waits for a leader to be known, and for stores to report, in milliseconds. */

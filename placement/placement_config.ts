@@ -7,7 +7,7 @@ import { cronProblem } from './clock/cron.js';
 import { scrubBytesPerSecondDefault } from './limits.js';
 import { scrubBytesPerSecondMin } from '../src/base/limits.js';
 import { type BalanceWindow, windowProblem } from './clock/schedules.js';
-import type { MemberAddress } from '../src/net/gen/skerry/v1/members.js';
+import type { MemberAddress } from '../src/gen/skerry/v1/members.js';
 import { findSizeProblems, moveLimits, shardSizes } from './planning/planning_settings.js';
 
 /**

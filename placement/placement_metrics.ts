@@ -1,9 +1,9 @@
 import { Registry } from 'prom-client';
 import type { BackupReport } from '../src/model/backup_report.js';
-import type { RequestCounts } from '../src/net/gen/skerry/v1/activity.js';
-import type { KeyspaceLimitsStatus } from '../src/net/gen/skerry/v1/admin.js';
+import type { RequestCounts } from '../src/gen/skerry/v1/activity.js';
+import type { KeyspaceLimitsStatus } from '../src/gen/skerry/v1/admin.js';
 import { type AddMetric, type LabelledValues, type Meter, createMeter } from '../src/net/transport/port/metrics.js';
-import { MirrorRole } from '../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../src/gen/skerry/v1/mirror.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { scrapeSliceLength } from './limits.js';

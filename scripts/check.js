@@ -32,12 +32,12 @@ async function check(name, ...commands) {
 
 async function checkGeneratedCode() {
   const directory = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
-  const generated = join(directory, 'src/net/gen');
+  const generated = join(directory, 'src/gen');
   await check(
     'generated code is up to date',
     ['npx', 'buf', 'generate', '--output', directory],
     ['npx', 'prettier', '--write', '--log-level', 'warn', '--config', '.prettierrc.json', generated],
-    ['diff', '-r', 'src/net/gen', generated],
+    ['diff', '-r', 'src/gen', generated],
     ['npx', 'buf', 'build', '--exclude-source-info', '--as-file-descriptor-set', '-o', join(directory, 'set.binpb')],
     ['cmp', 'proto/descriptors.binpb', join(directory, 'set.binpb')],
   );

@@ -3,10 +3,16 @@ import { dirname, join, relative, sep } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 
-const contract = ['src/base', 'src/model', 'src/net/gen'];
+/** The top-level folders, from the lowest to the highest. No folder may import a later one. */
+const order = [
+  ...['src/base', 'src/gen', 'src/model', 'src/access', 'src/raft', 'src/net', 'src/compat', 'src/storage'],
+  ...['src/consensus', 'src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/tools', 'src/testing'],
+];
+
+const contract = ['src/base', 'src/model', 'src/gen'];
 const codecs = [...contract, 'src/net/wire'];
 const network = [...codecs, 'src/net/tls', 'src/net/rpc', 'src/net/transport', 'src/access'];
-const kernel = [...network, 'src/consensus', 'src/storage'];
+const kernel = [...network, 'src/raft', 'src/consensus', 'src/storage'];
 /** The only files of src/compat that servers may import. */
 const serverHooks = ['src/compat/connections.js', 'src/compat/directories.js'];
 const server = [...kernel, 'src/server', ...serverHooks];
@@ -22,14 +28,14 @@ const allowedImports = {
   'src/base': [],
   'src/model': contract,
   'src/model/text_form': [],
-  'src/consensus/raft': ['src/base'],
-  'src/net/wire': [...contract, 'src/consensus/raft'],
-  'src/consensus/log': [...codecs, 'src/consensus/raft'],
+  'src/raft': ['src/base'],
+  'src/net/wire': [...contract, 'src/raft'],
+  'src/consensus/log': [...codecs, 'src/raft'],
   'src/storage': codecs,
   'src/access': contract,
   'src/net/tls': contract,
   'src/net/rpc': [...contract, 'src/net/tls'],
-  'src/net/transport': [...network, 'src/consensus/raft'],
+  'src/net/transport': [...network, 'src/raft'],
   'src/consensus/host': kernel,
   'src/server': kernel,
   store: server,
@@ -39,7 +45,6 @@ const allowedImports = {
   'placement/state': [...placementCore, 'placement/planning/rules/placement_rules.js', 'placement/scrub/verdict.js'],
   'placement/planning': [...placementCore, 'placement/view', 'placement/operators', 'placement/paced_work.js'],
   'src/client': network,
-  'src/client/index.ts': [...network, 'src/client', 'src/compat/deprecated_types.js'],
   'src/client/adapters': ['src/model/text_form', 'src/client'],
   'src/client/adapters/opentelemetry.ts': [...contract, 'src/client'],
   'src/frontends/shared': [...contract, 'src/access', 'src/client'],
@@ -58,11 +63,10 @@ const allowedImports = {
   'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
   'src/tools/certificates': contract,
   'src/tools/local_cluster': [...contract, 'src/client', 'src/tools/certificates'],
-  'src/tools/salvage': [...servers, 'src/tools/backup', 'src/compat/migration.js'],
+  'src/tools/salvage': [...servers, 'src/tools/backup'],
   'src/tools/cli': [...network, 'src/consensus/log', 'src/client', 'src/tools', 'store', 'placement'],
   // Browsers load the dashboard without bundling, and placement serves only these other files.
   'src/tools/dashboard': ['src/model/text_form', 'src/model/dashboard_responses.js'],
-  'src/compat': [...servers, 'src/client', 'src/tools/salvage'],
   'src/compat/connections.ts': [...codecs, 'src/compat/wire1'],
   'src/compat/directories.ts': contract,
   'src/compat/wire1': codecs,
@@ -75,6 +79,12 @@ const forbiddenImports = { 'src/tools/cli': ['placement/state'] };
 const isWithin = (path, prefix) => path === prefix || path.startsWith(`${prefix}/`);
 const fromRoot = (path) => relative(root, path).split(sep).join('/');
 const modules = Object.keys(allowedImports).sort((a, b) => b.length - a.length);
+
+const rank = (path) => order.findIndex((folder) => isWithin(path, folder));
+for (const [module, targets] of Object.entries(allowedImports)) {
+  const higher = targets.find((target) => rank(target) > rank(module));
+  if (higher !== undefined) throw new Error(`${module} must not be allowed to import ${higher}, which is not below it`);
+}
 
 /** Checks static, dynamic and type-only imports, and re-exports. */
 export const layers = {

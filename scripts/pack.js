@@ -47,7 +47,7 @@ function readCompiled(file) {
 /** Reads a compiled file for the client package, which has no dependencies. */
 function readClean(file) {
   const text = readCompiled(file);
-  if (!file.startsWith('dist/src/net/gen/') || !file.endsWith('.d.ts')) return text;
+  if (!file.startsWith('dist/src/gen/') || !file.endsWith('.d.ts')) return text;
   // Remove the server-side declarations, which depend on the types of grpc-js.
   return text
     .replace(/^import [^;]*from '@grpc\/grpc-js';\n/m, '')

@@ -98,7 +98,7 @@ export const nightlyParts = {
       'cluster/network_partitions.',
       'consensus/host/chaos.',
       'consensus/log/model.',
-      'consensus/raft/random_group.',
+      'raft/random_group.',
       'frontends/redis/extremes.',
       'frontends/redis/rank_index.',
       'tools/mirror/random_commands.',

@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
 import { authorizeCall, callRequirements } from '../src/access/call_requirements.js';
-import { type DebugServer, DebugService, InspectResponse } from '../src/net/gen/skerry/v1/debug.js';
+import { type DebugServer, DebugService, InspectResponse } from '../src/gen/skerry/v1/debug.js';
 import type { GrpcService } from '../src/net/transport/port/grpc_server.js';
 import { inspectProcess } from '../src/net/transport/port/inspect_process.js';
 import { getCallIdentity, hashCallToken } from '../src/net/transport/port/tls_acceptor.js';

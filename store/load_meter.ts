@@ -1,6 +1,6 @@
 import { BucketCounts } from '../src/base/bucket_counts.js';
 import { delayBoundsMs } from '../src/model/delay_buckets.js';
-import type { StoreLoad } from '../src/net/gen/skerry/v1/placement.js';
+import type { StoreLoad } from '../src/gen/skerry/v1/placement.js';
 import type { LoopLag } from './event_loop_lag.js';
 import type { KvCounters } from './kv/kv_call.js';
 

@@ -1,7 +1,7 @@
 import { type ClusterVersion, supportedVersions } from '../src/model/cluster_version.js';
 import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
-import type { StoreReport } from '../src/net/gen/skerry/v1/placement.js';
+import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
 import { chooseTransferTarget } from '../src/consensus/host/host.js';
 import { MultiRaft } from '../src/consensus/host/multiraft.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';

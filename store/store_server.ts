@@ -32,7 +32,7 @@ import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
 import type { ConnectOptions } from '../src/frontends/gateway/index.js';
 import type { Admit, OpenStreams } from '../src/frontends/shared/index.js';
 import { gatewayRequestBounds } from '../src/net/transport/limits.js';
-import { GatewayService } from '../src/net/gen/skerry/gateway/v1/gateway.js';
+import { GatewayService } from '../src/gen/skerry/gateway/v1/gateway.js';
 import { LazyService, type LoadedService } from './lazy_service.js';
 import type { RedisServer } from '../src/frontends/redis/index.js';
 import { withMachineLabel } from './placement/machine_label.js';

@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import type { AdminClient } from '../../src/client/index.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type BenchCluster, keyspace, pause } from './bench_cluster.js';
 import { storeDownMs } from './limits.js';
 

@@ -1,4 +1,4 @@
-import type { Schedule as ScheduleStatus } from '../../src/net/gen/skerry/v1/admin.js';
+import type { Schedule as ScheduleStatus } from '../../src/gen/skerry/v1/admin.js';
 import { type CronMatcher, cronMatcher, cronProblem, nextRunWallMs } from './cron.js';
 
 /** A period in which balancing is allowed. It begins at each match of a cron expression. */

@@ -2,7 +2,7 @@ import { keyBytesMax } from '../../src/base/limits.js';
 import { type Ranking, rankings } from '../../src/model/request_counts.js';
 import { noPhases, phasesInMs } from '../../src/model/request_phases.js';
 import type { HotKeys, KeyText, RequestFilter, SlowList } from '../../src/model/dashboard_responses.js';
-import { RequestRates } from '../../src/net/gen/skerry/v1/activity.js';
+import { RequestRates } from '../../src/gen/skerry/v1/activity.js';
 import { hotKeysShownMax, rowsShownMax } from '../limits.js';
 import { findSlowCauses } from '../services/activity_findings.js';
 import { listHottest, listSlowRequests } from '../services/activity_service.js';

@@ -5,7 +5,7 @@ import { TLSSocket } from 'node:tls';
 import { authorizationKey } from '../../src/access/token.js';
 import { tokenBytesMax } from '../../src/base/limits.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { LookRequest } from '../../src/net/gen/skerry/v1/dashboard.js';
+import type { LookRequest } from '../../src/gen/skerry/v1/dashboard.js';
 import { parseHostPort } from '../../src/net/transport/port/host_port.js';
 import { startHttpServer } from '../../src/net/transport/port/http_server.js';
 import type { SocketServer } from '../../src/net/transport/port/socket_server.js';

@@ -1,6 +1,6 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import type { ClusterNamed } from '../../src/model/dashboard_responses.js';
-import { DashboardService, type LookRequest, type LookResponse } from '../../src/net/gen/skerry/v1/dashboard.js';
+import { DashboardService, type LookRequest, type LookResponse } from '../../src/gen/skerry/v1/dashboard.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';

@@ -2,8 +2,8 @@ import { encodeKey, endOfPrefix, tokenBytes } from '../../src/model/encoded_key.
 import { keyBytesMax } from '../../src/base/limits.js';
 import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../src/model/wire_errors.js';
 import type { Data, EntryRow } from '../../src/model/dashboard_responses.js';
-import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/net/gen/skerry/v1/kv.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/gen/skerry/v1/kv.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { type Dial, type RpcChannel, RpcError } from '../../src/net/rpc/channel.js';
 import { revisionText } from '../../src/net/wire/row_codec.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';

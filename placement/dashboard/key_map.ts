@@ -1,6 +1,6 @@
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/model/dashboard_responses.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from '../limits.js';
 import type { ClusterMonitor } from '../leader/cluster_monitor.js';
 import type { Steps } from '../paced_work.js';

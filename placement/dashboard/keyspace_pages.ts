@@ -5,8 +5,8 @@ import type {
   MirrorSummary,
 } from '../../src/model/dashboard_responses.js';
 import { locatePeer } from '../../src/model/mirror_state.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
-import { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import { rowsShownMax } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { measureKeyspace } from '../view/keyspace_sizes.js';

@@ -13,7 +13,7 @@ import type {
   StoreRow,
   PendingChange,
 } from '../../src/model/dashboard_responses.js';
-import { Partitioning, ReplicaRole, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
 import { findEndpoints, isFinished, lockedShards, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
@@ -205,10 +205,10 @@ function* listHostedShards({ view, monitor }: PageContext['work'], storeId: numb
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
 function listPendingChanges({ view }: PageContext['work'], decisions: readonly Decision[]): PendingChange[] {
-  const notable = decisions.filter(({ wants, blocker }) => wants !== '' || blocker !== null);
-  return notable.slice(0, rowsShownMax).map(({ by, wants, blocker }) => ({
+  const notable = decisions.filter(({ proposal, blocker }) => proposal !== '' || blocker !== null);
+  return notable.slice(0, rowsShownMax).map(({ by, proposal, blocker }) => ({
     by,
-    wants,
+    wants: proposal,
     heldBy: blocker === null ? '' : describeBlockingReason(blocker, view.nowMs),
   }));
 }

@@ -1,5 +1,5 @@
 import type { PlacementDetail } from '../../src/model/dashboard_responses.js';
-import { MemberRole } from '../../src/net/gen/skerry/v1/members.js';
+import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { listMemberStatuses } from '../services/members_service.js';
 import type { PageContext } from './page_query.js';
 

@@ -1,4 +1,4 @@
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
 import { MemberDirectoryError } from './member_directory.js';
@@ -6,7 +6,7 @@ import { responseOrNull, callOnce } from '../members/member_connections.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';
-import type { MemberAddress } from '../../src/net/gen/skerry/v1/members.js';
+import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 
 /** What a joining member learns about its cluster. */
 export interface ClusterToJoin {

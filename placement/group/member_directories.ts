@@ -5,7 +5,7 @@ import {
   type MemberDirectoryId,
   type MembersMeetRequest,
   MembersMeetResponse,
-} from '../../src/net/gen/skerry/v1/members.js';
+} from '../../src/gen/skerry/v1/members.js';
 import { responseOrNull } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 

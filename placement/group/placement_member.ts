@@ -6,19 +6,19 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import type { Engine } from '../../src/storage/engine.js';
-import type { MemberAddress, MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import type { MemberAddress, MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { Group, GroupStatus } from '../../src/consensus/host/host.js';
 import { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import type { MultiRaftOptionsInput } from '../../src/consensus/host/options.js';
 import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
 import type { RaftLog } from '../../src/consensus/log/raft_log.js';
-import type { ConfState } from '../../src/consensus/raft/message.js';
+import type { ConfState } from '../../src/raft/message.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import type { StreamTransport } from '../../src/net/transport/stream_transport.js';
 import type { Audit } from '../audit_log.js';
 import { PeerAddresses } from '../members/peer_addresses.js';
 import { describeContradiction, type MemberDirectories } from './member_directories.js';
-import { LeaderMirror } from '../view/leader_mirror.js';
+import { LeaderSubscription } from '../view/leader_subscription.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
@@ -109,7 +109,7 @@ export class PlacementMember {
   readonly multi: MultiRaft<CommandOutcome>;
   readonly #group: Group<CommandOutcome>;
   readonly #machine: PlacementStateMachine;
-  readonly #mirror: LeaderMirror;
+  readonly #leaderSubscription: LeaderSubscription;
   #work: LeaderWork | null = null;
   #membership: Membership | null = null;
   #upgrade: VersionUpgrade | null = null;
@@ -156,7 +156,7 @@ export class PlacementMember {
       view: () => this.#work?.view ?? null,
       superseded: () => this.#supersede(),
     });
-    this.#mirror = new LeaderMirror({
+    this.#leaderSubscription = new LeaderSubscription({
       ...options,
       leaders: this.leaders,
       clusterId: () => machine.state.clusterId,
@@ -425,7 +425,7 @@ export class PlacementMember {
     this.#removalWatch.close();
     this.generationCheck.close();
     this.#notices?.close();
-    this.#mirror.follow(0);
+    this.#leaderSubscription.follow(0);
     this.#stopLeading();
     this.feed.endAll();
     this.waiters.close();
@@ -470,12 +470,12 @@ export class PlacementMember {
     if (this.#closed) return;
     this.waiters.notify();
     if (this.#group.isLeader()) {
-      this.#mirror.follow(0);
+      this.#leaderSubscription.follow(0);
       if (this.#work === null) this.#prepareToLead(this.#group.term());
       return;
     }
     this.#stopLeading();
-    this.#mirror.follow(this.leaderId());
+    this.#leaderSubscription.follow(this.leaderId());
   }
 
   /**
@@ -581,7 +581,7 @@ export class PlacementMember {
     this.#upgrade = null;
     this.options.logger.info({ term: this.#group.term() }, 'no longer leading the placement group');
     work.close(this.leaderAddress());
-    this.feed.endMirrors();
+    this.feed.endMemberSubscriptions();
     this.waiters.notify();
   }
 }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
-import type { CatalogRow, CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
+import type { CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import { catalogCounterStep } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { catalogRows, isCatalogKey, metaKey, type StateRow } from '../state/rows.js';

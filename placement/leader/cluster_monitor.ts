@@ -1,5 +1,5 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import type { StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import { loadSampleMs, monitorTickMs } from '../limits.js';
 import { PacedWork, type Steps } from '../paced_work.js';
 import type { PlacementCommand } from '../state/commands.js';

@@ -9,7 +9,7 @@ import {
 } from '../../src/base/config/config_schema.js';
 import { parseDuration } from '../../src/base/duration_text.js';
 import { scaledLimitsVersion } from '../../src/model/cluster_version.js';
-import type { ClusterSetting } from '../../src/net/gen/skerry/v1/admin.js';
+import type { ClusterSetting } from '../../src/gen/skerry/v1/admin.js';
 import { snapshotBytesPerSecondMin } from '../limits.js';
 import { findSizeProblems, moveLimits, type PlanningSettings, shardSizes } from '../planning/planning_settings.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { type EventKind, eventKinds } from '../../src/model/event_kinds.js';
-import type { ClusterEvent, ListEventsRequest } from '../../src/net/gen/skerry/v1/admin.js';
+import type { ClusterEvent, ListEventsRequest } from '../../src/gen/skerry/v1/admin.js';
 import { eventBacklogMax, eventPageBytesMax, eventPagesMax, eventTextMax } from '../limits.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
 import type { PlacementCommand } from '../state/commands.js';

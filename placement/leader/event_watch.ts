@@ -1,4 +1,4 @@
-import { StoreState } from '../../src/net/gen/skerry/v1/meta.js';
+import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { findEndpoints, type Operator } from '../operators/operator.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { StoreRecord } from '../state/state_records.js';

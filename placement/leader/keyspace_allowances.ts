@@ -1,5 +1,5 @@
-import type { KeyspaceLimitsStatus } from '../../src/net/gen/skerry/v1/admin.js';
-import type { Allowances, KeyspaceAllowance } from '../../src/net/gen/skerry/v1/placement.js';
+import type { KeyspaceLimitsStatus } from '../../src/gen/skerry/v1/admin.js';
+import type { Allowances, KeyspaceAllowance } from '../../src/gen/skerry/v1/placement.js';
 import { quotaSizesWaitMs } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';

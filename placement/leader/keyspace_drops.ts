@@ -1,5 +1,5 @@
 import { gradualDropVersion } from '../../src/model/cluster_version.js';
-import type { DropKeyspace } from '../../src/net/gen/skerry/v1/placement.js';
+import type { DropKeyspace } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
 import { dropResumeMs, shardsPerDropMax } from '../limits.js';
 import type { OperatorTable } from '../operators/operator_table.js';

@@ -1,4 +1,4 @@
-import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { balanceResumeMs, createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../limits.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
@@ -85,7 +85,7 @@ export class KeyspaceProgress {
   }
 
   /** True while new shard leaders are still reporting. Their distribution is not meaningful yet. */
-  get isMoving(): boolean {
+  get isCreationInProgress(): boolean {
     const { nowMs } = this.#options.view;
     for (const creation of this.#creations.values()) if (nowMs - creation.movedAtMs < balanceResumeMs) return true;
     return false;

@@ -1,5 +1,5 @@
 import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
-import type { LeaderRanking, LeaderRankings } from '../../src/net/gen/skerry/v1/placement.js';
+import type { LeaderRanking, LeaderRankings } from '../../src/gen/skerry/v1/placement.js';
 import { hasLeaderRules, leaderPreferences, leaderRank, neverRank } from '../planning/rules/leader_rank.js';
 import type { ClusterState } from '../state/cluster_state.js';
 

@@ -1,9 +1,9 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { Schedule } from '../../src/net/gen/skerry/v1/admin.js';
-import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import type { Schedule } from '../../src/gen/skerry/v1/admin.js';
+import type { MemberList } from '../../src/gen/skerry/v1/members.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import type { Audit } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
@@ -351,7 +351,7 @@ export class LeaderWork {
     if (blocker !== null) return blocker;
     // Stores whose shards have not reported would look empty.
     if (!this.view.hasShardReports()) return { kind: 'unsettled' };
-    if (this.#keyspaces.isMoving) return { kind: 'creating' };
+    if (this.#keyspaces.isCreationInProgress) return { kind: 'creating' };
     return this.#failoverPause.isActive(this.view.nowMs) ? { kind: 'failover' } : null;
   }
 

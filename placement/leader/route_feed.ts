@@ -1,7 +1,7 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import type { ShardRoute } from '../../src/net/gen/skerry/v1/meta.js';
-import type { WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
+import type { MemberList } from '../../src/gen/skerry/v1/members.js';
+import type { ShardRoute } from '../../src/gen/skerry/v1/meta.js';
+import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import * as limits from '../limits.js';
 import { buildRoute, storeToWire } from '../services/convert.js';
@@ -173,7 +173,7 @@ export class RouteFeed {
   }
 
   /** Closes the streams of mirrors when this member stops leading, so that they move to the new leader. */
-  endMirrors(): void {
+  endMemberSubscriptions(): void {
     for (const watcher of [...this.#watchers]) if (watcher.mirror) this.#end(watcher);
   }
 

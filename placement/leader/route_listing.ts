@@ -1,5 +1,5 @@
-import type { ShardRoute } from '../../src/net/gen/skerry/v1/meta.js';
-import { PlacementService, type WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ShardRoute } from '../../src/gen/skerry/v1/meta.js';
+import { PlacementService, type WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import { routesPerFrameMax } from '../limits.js';
 import type { ShardTable } from '../state/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';

@@ -1,6 +1,6 @@
 import { describePeer, type RoleChange } from '../../src/model/mirror_state.js';
-import type { RoleChangeRecord } from '../../src/net/gen/skerry/v1/mirror.js';
-import type { RangeDeleteRecords } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RoleChangeRecord } from '../../src/gen/skerry/v1/mirror.js';
+import type { RangeDeleteRecords } from '../../src/gen/skerry/v1/placement.js';
 import { type Audit, toAuditEntry } from '../audit_log.js';
 import { roleChangesRememberedMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';

@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Runtime } from '../../src/base/runtime.js';
 import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
-import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import {
   type LeaderRankings,
   type StoreCommand,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
 import type { AllowanceChanges, KeyspaceAllowances } from './keyspace_allowances.js';
 import { buildLeaderRankings } from './leader_rankings.js';

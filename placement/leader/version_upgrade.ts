@@ -7,7 +7,7 @@ import {
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
 import { versionCheckMs, versionQueryTimeoutMs } from '../limits.js';
 import { responseOrNull, type MemberConnections } from '../members/member_connections.js';

@@ -1,7 +1,7 @@
 import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
-import { PlacementRecoveryService } from '../../src/net/gen/skerry/v1/placement_recovery.js';
+import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import {
   generationCheckDelayMs,

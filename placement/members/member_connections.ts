@@ -1,6 +1,6 @@
-import type { MemberAddress } from '../../src/net/gen/skerry/v1/members.js';
-import type { WatchRoutesRequest, WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
+import type { WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../src/net/rpc/channel.js';
 import { RpcError } from '../../src/net/rpc/channel.js';
 

@@ -1,7 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import { type MemberAddress, type MemberList, MembersService } from '../../src/net/gen/skerry/v1/members.js';
+import { type MemberAddress, type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../src/net/rpc/channel.js';
 import { formerMemberRetentionMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
 import type { FormerMember } from '../state/state_records.js';

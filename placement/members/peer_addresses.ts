@@ -1,4 +1,4 @@
-import type { MemberAddress } from '../../src/net/gen/skerry/v1/members.js';
+import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 import type { StreamTransport } from '../../src/net/transport/stream_transport.js';
 import type { MemberConnections } from './member_connections.js';
 

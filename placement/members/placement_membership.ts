@@ -2,14 +2,10 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
-import {
-  type ConfChangeSingle,
-  ConfChangeTransition,
-  ConfChangeType,
-} from '../../src/consensus/raft/confchange/conf_change.js';
+import { type ConfChangeSingle, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import { memberCheckMs } from '../limits.js';
 import { type MemberChange, nextMemberChange } from './member_changes.js';
-import type { MemberAddress } from '../../src/net/gen/skerry/v1/members.js';
+import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 import type { Proposer } from '../group/proposer.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { PlacementCommand } from '../state/commands.js';

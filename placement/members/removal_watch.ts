@@ -1,6 +1,6 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { MemberAddress, MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import type { MemberAddress, MemberList } from '../../src/gen/skerry/v1/members.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { removalCheckMs } from '../limits.js';
 import { responseOrNull, type MemberConnections } from './member_connections.js';
 

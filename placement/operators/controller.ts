@@ -1,6 +1,6 @@
 import { assert, must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { rollbackTimeoutMs, stepResendMs } from '../limits.js';
 import type { IdPool } from './id_pool.js';

@@ -1,4 +1,4 @@
-import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { directCommandsMax } from '../limits.js';
 import { plural } from '../../src/base/plural.js';
 

@@ -1,5 +1,5 @@
 import { replicaOn } from '../../src/model/shard_rules.js';
-import { type Replica, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { chooseSuccessor } from '../planning/choose_target.js';
 import type { ShardRecord } from '../state/state_records.js';

@@ -1,5 +1,5 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { type Replica, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 

@@ -1,7 +1,7 @@
 import { isJointShard, replicaOn, unmetMergePrecondition } from '../../src/model/shard_rules.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import { type Replica, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import {
   mergeTimeoutMs,
   stepCopyMsPerMib,

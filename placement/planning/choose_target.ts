@@ -1,5 +1,5 @@
 import { hasRefinedRules } from '../../src/model/placement_policy.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { Rejection, RejectionKind } from './blocking_reason.js';
 import { countOnSameMachine, distinctValues, isOnSeparateHost } from './isolation.js';

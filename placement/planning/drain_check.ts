@@ -3,7 +3,7 @@ import { findRejection } from './choose_target.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { describeRejections, type Rejection } from './blocking_reason.js';
 import { distinctHosts } from './isolation.js';
-import type { LabelRule } from '../../src/net/gen/skerry/v1/admin.js';
+import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
 import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
 import type { StoreLoads } from '../view/store_loads.js';
 

@@ -26,7 +26,7 @@ export interface Decision {
   /** The name of a checker or scheduler, or `operator`, `spread` or `leader-order`. */
   readonly by: string;
   /** The desired change, or an empty string if there is none. */
-  readonly wants: string;
+  readonly proposal: string;
   /** The blocking reason, or null if the change is not blocked. */
   readonly blocker: BlockingReason | null;
 }
@@ -54,7 +54,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
       (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.reason}` : '');
     const purpose = rollback === null ? `${action}; ${plan.reason}` : `roll back: ${action}; ${rollback.why}`;
     const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
-    decisions.push({ by: 'operator', wants: `${plan.kind}: ${purpose}`, blocker });
+    decisions.push({ by: 'operator', proposal: `${plan.kind}: ${purpose}`, blocker });
   }
   decisions.push(...explainPolicy(view, shard).map((decision) => ({ ...decision, blocker: null })));
   if (view.findLiveLeader(shard.shardId) === undefined)
@@ -65,21 +65,21 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
 }
 
 function toDecision(context: ExplainContext, by: string, result: CheckResult): Decision {
-  if (result.kind === 'healthy') return { by, wants: '', blocker: null };
+  if (result.kind === 'healthy') return { by, proposal: '', blocker: null };
   if (result.kind !== 'plan')
-    return { by, wants: `${result.desired.kind}: ${result.desired.reason}`, blocker: result.blocker };
-  const wants = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
-  return { by, wants, blocker: checkLimitReached(result.plan, context.planning) };
+    return { by, proposal: `${result.desired.kind}: ${result.desired.reason}`, blocker: result.blocker };
+  const proposal = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
+  return { by, proposal, blocker: checkLimitReached(result.plan, context.planning) };
 }
 
 function explainReplicas({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
   const by = 'balance-replicas';
   const held = balance ?? moveBlocker(planning, shard);
-  if (held !== null) return { by, wants: '', blocker: held };
+  if (held !== null) return { by, proposal: '', blocker: held };
   const stores = [...planning.loads.values()].filter((load) => load.store.state === 'up');
   const sources = stores.filter((load) => shard.replicas.some((r) => r.storeId === load.store.storeId));
   const source = findLowestScore(sources, (load) => -replicaScore(load));
-  if (source === null) return { by, wants: '', blocker: { kind: 'noShard' } };
+  if (source === null) return { by, proposal: '', blocker: { kind: 'noShard' } };
   const rejected: Rejection[] = [];
   let best: StoreLoad | null = null;
   for (const target of stores) {
@@ -90,27 +90,27 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
     if (kind !== null) rejected.push({ storeId, kind });
     else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
   }
-  if (best === null) return { by, wants: '', blocker: { kind: 'noCandidate', rejected } };
-  const wants =
+  if (best === null) return { by, proposal: '', blocker: { kind: 'noCandidate', rejected } };
+  const proposal =
     `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, ` +
     'if the scheduler selects this shard';
   const blocker = pairBlocker(planning, source, best, fairShare(stores, storeUsage));
-  return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
+  return { by, proposal: blocker?.kind === 'tolerance' ? '' : proposal, blocker };
 }
 
 function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
   const by = 'balance-leaders';
   const held = balance ?? transferBlocker(planning, shard);
-  if (held !== null) return { by, wants: '', blocker: held };
+  if (held !== null) return { by, proposal: '', blocker: held };
   const { view, loads } = planning;
   const source = loads.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
-  if (source === undefined) return { by, wants: '', blocker: { kind: 'noLeader' } };
+  if (source === undefined) return { by, proposal: '', blocker: { kind: 'noLeader' } };
   const successor = findLowestScore(eligibleSuccessors(planning, shard, source.store.storeId), leaderCount);
-  if (successor === null) return { by, wants: '', blocker: { kind: 'noSuccessor' } };
+  if (successor === null) return { by, proposal: '', blocker: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   const blocker = successorBlocker(planning, shard, source, successor, meanLeaders(stores));
-  const wants = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
-  return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
+  const proposal = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
+  return { by, proposal: blocker?.kind === 'tolerance' ? '' : proposal, blocker };
 }
 
 /** Explains a store's eviction or drain, its blocked shards, and its balancing targets. */
@@ -123,7 +123,7 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   if (eviction !== null) {
     decisions.push({
       by: 'evict-leaders',
-      wants: `${plural(leaders, 'leader')} left to transfer; ${eviction}`,
+      proposal: `${plural(leaders, 'leader')} left to transfer; ${eviction}`,
       blocker: null,
     });
   }
@@ -132,7 +132,7 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
     const left = view.state.shards.idsOn(store.storeId).size;
     decisions.push({
       by: 'replicas',
-      wants: `${plural(left, 'replica')} left to move`,
+      proposal: `${plural(left, 'replica')} left to move`,
       blocker: waiting[0]?.blocker ?? null,
     });
   }
@@ -143,14 +143,14 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const use = fairShare(up, storeUsage);
   decisions.push({
     by: 'balance-replicas',
-    wants: `replica score ${storeUsage(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
+    proposal: `replica score ${storeUsage(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
     blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b, use)),
   });
   const leading = up.filter((l) => l.acceptsLeaders);
   const fair = meanLeaders(leading);
   decisions.push({
     by: 'balance-leaders',
-    wants: `${plural(load.leaders, 'leader')}, target ${fair.toFixed(1)}`,
+    proposal: `${plural(load.leaders, 'leader')}, target ${fair.toFixed(1)}`,
     blocker: balance ?? against(load, leading, leaderCount, (a, b) => leaderPairBlocker(planning, a, b, fair)),
   });
   return decisions;
@@ -181,7 +181,7 @@ function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: Stor
   }
   return [...byKind.values()].map(({ first, count, desired, blocker }) => ({
     by: 'checkers',
-    wants: `${plural(count, 'shard is', 'shards are')} blocked, including shard ${first}: ${desired.reason}`,
+    proposal: `${plural(count, 'shard is', 'shards are')} blocked, including shard ${first}: ${desired.reason}`,
     blocker,
   }));
 }

@@ -5,11 +5,11 @@ import { findNeverRule, hasLeaderRules, leaderPreferences, leaderRank } from './
 import { labelsText, labelValue, type PlacementRules, spreadLevels } from './rules/placement_rules.js';
 
 /** Says where a shard's voters are and in which order they should lead, if its policy has such rules. */
-export function explainPolicy(view: ClusterView, shard: ShardRecord): { by: string; wants: string }[] {
+export function explainPolicy(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
   const rules = view.effectiveRules(shard);
   if (!hasLeaderRules(rules) && rules.spreadWithin === undefined) return [];
   const voters = voterHolders(view, shard, 0);
-  const spread = { by: 'spread', wants: describeSpread(rules, voters) };
+  const spread = { by: 'spread', proposal: describeSpread(rules, voters) };
   if (!hasLeaderRules(rules)) return [spread];
   const leaderStoreId = view.findLiveLeader(shard.shardId)?.leaderStoreId;
   const order = voters
@@ -18,7 +18,7 @@ export function explainPolicy(view: ClusterView, shard: ShardRecord): { by: stri
       const state = store.storeId === leaderStoreId ? ', leads' : view.acceptsLeaders(store) ? '' : ', cannot lead now';
       return `store ${store.storeId} (${describeChoice(rules, store)}${state})`;
     });
-  return [spread, { by: 'leader-order', wants: order.join(', ') }];
+  return [spread, { by: 'leader-order', proposal: order.join(', ') }];
 }
 
 function describeSpread(rules: PlacementRules, voters: readonly StoreRecord[]): string {

@@ -1,4 +1,4 @@
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';

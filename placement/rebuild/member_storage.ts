@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import type { Engine } from '../../src/storage/engine.js';
-import { EntryType } from '../../src/consensus/raft/message.js';
+import { EntryType } from '../../src/raft/message.js';
 import type { RaftLog } from '../../src/consensus/log/raft_log.js';
 import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
 import { bootstrapPosition, emptyConfState, placementGroupId } from '../group/placement_member.js';

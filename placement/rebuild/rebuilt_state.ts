@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { placementRecoveryVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { membersMax, recoveryCounterIncrements, replicaCountDefault } from '../limits.js';
 import { highestId } from '../operators/step.js';
 import { ClusterState } from '../state/cluster_state.js';

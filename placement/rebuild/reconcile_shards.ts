@@ -1,5 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { ShardTable } from '../state/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 

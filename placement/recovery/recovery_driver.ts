@@ -1,5 +1,5 @@
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { recoveriesPerTickMax, recoveryResendMs } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { RecoveryRecord } from '../state/state_records.js';

@@ -1,5 +1,5 @@
-import { ReplicaRole, type Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import type { SurveyedReplica } from '../../src/net/gen/skerry/v1/placement.js';
+import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
 import { recoveryTermIncrement } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import {

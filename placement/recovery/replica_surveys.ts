@@ -1,4 +1,4 @@
-import type { ReplicaSurvey, StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ReplicaSurvey, StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { surveysMax } from '../limits.js';
 import type { SurvivingReplica } from './recovery_plan.js';
 

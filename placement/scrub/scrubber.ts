@@ -1,6 +1,6 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { ReplicaChecksum, StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ReplicaChecksum, StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import {
   scrubChecksInClusterMax,

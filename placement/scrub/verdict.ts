@@ -1,4 +1,4 @@
-import type { ReplicaChecksum } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 
 /** One replica of a shard, and its result. */
 export interface CheckedReplica {

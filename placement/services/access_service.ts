@@ -1,4 +1,4 @@
-import { AccessService, type AccessServer } from '../../src/net/gen/skerry/v1/access.js';
+import { AccessService, type AccessServer } from '../../src/gen/skerry/v1/access.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { accessWaitMs } from '../limits.js';
 import { rejectArgument } from '../typed_failure.js';

@@ -7,13 +7,13 @@ import {
   type RequestRates,
   type SlowRequest,
   type StoreRates,
-} from '../../src/net/gen/skerry/v1/activity.js';
+} from '../../src/gen/skerry/v1/activity.js';
 import type {
   GetActivityRequest,
   GetActivityResponse,
   ListSlowRequestsRequest,
   ListSlowRequestsResponse,
-} from '../../src/net/gen/skerry/v1/admin.js';
+} from '../../src/gen/skerry/v1/admin.js';
 import { hottestListedDefault, hottestListedMax, slowRequestsListedDefault, slowRequestsListedMax } from '../limits.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';

@@ -1,9 +1,5 @@
-import type {
-  Decision as WireDecision,
-  GetDrainResponse,
-  VerifyShardResponse,
-} from '../../src/net/gen/skerry/v1/admin.js';
-import { ReplicaCheckState, VerifyOutcome } from '../../src/net/gen/skerry/v1/admin.js';
+import type { Decision as WireDecision, GetDrainResponse, VerifyShardResponse } from '../../src/gen/skerry/v1/admin.js';
+import { ReplicaCheckState, VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { describeBlockingReason, type BlockingReason } from '../planning/blocking_reason.js';
 import { patrolPerTickMax } from '../limits.js';
 import type { Decision } from '../planning/explain.js';
@@ -18,9 +14,9 @@ import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
 export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision[]): { decisions: WireDecision[] } {
   const { nowMs } = ctx.work.view;
   return {
-    decisions: decisions.map(({ by, wants, blocker }) => ({
+    decisions: decisions.map(({ by, proposal, blocker }) => ({
       by,
-      wants,
+      wants: proposal,
       heldBy: blocker?.kind ?? '',
       detail: blocker === null ? '' : describeBlockingReason(blocker, nowMs),
       looksAgainMs: Math.ceil(pollIntervalMs(ctx, by, blocker)),

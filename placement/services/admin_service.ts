@@ -5,9 +5,9 @@ import type {
   CreateKeyspaceRequest,
   ListShardsRequest,
   ShardStatus,
-} from '../../src/net/gen/skerry/v1/admin.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import type { Keyspace } from '../../src/net/gen/skerry/v1/meta.js';
+} from '../../src/gen/skerry/v1/admin.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';

@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { plural } from '../../src/base/plural.js';
-import type { GetClusterStatusResponse, HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { listedIssuesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
@@ -16,7 +16,7 @@ import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findLinkIssues } from './link_issues.js';
 import { findMachineWarnings } from './machine_warnings.js';
-import type { ClockReport, LinkReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ClockReport, LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
 

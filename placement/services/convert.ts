@@ -1,6 +1,6 @@
-import { OperatorState as WireOperatorState } from '../../src/net/gen/skerry/v1/admin.js';
-import type { Operator as WireOperator, ShardStatus as WireShardStatus } from '../../src/net/gen/skerry/v1/admin.js';
-import { type Keyspace, KeyspaceState, type ShardRoute, type Store } from '../../src/net/gen/skerry/v1/meta.js';
+import { OperatorState as WireOperatorState } from '../../src/gen/skerry/v1/admin.js';
+import type { Operator as WireOperator, ShardStatus as WireShardStatus } from '../../src/gen/skerry/v1/admin.js';
+import { type Keyspace, KeyspaceState, type ShardRoute, type Store } from '../../src/gen/skerry/v1/meta.js';
 import { type ClusterView, storeStates } from '../view/cluster_view.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import { isFinished, type Operator, type OperatorState } from '../operators/operator.js';

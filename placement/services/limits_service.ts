@@ -1,10 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { keyspaceLimitsVersion } from '../../src/model/cluster_version.js';
-import type {
-  HealthWarning,
-  KeyspaceLimitsStatus,
-  SetKeyspaceLimitsRequest,
-} from '../../src/net/gen/skerry/v1/admin.js';
+import type { HealthWarning, KeyspaceLimitsStatus, SetKeyspaceLimitsRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { quotaWarningShare } from '../limits.js';
 import type { LeaderContext } from './unary.js';

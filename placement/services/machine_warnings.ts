@@ -1,5 +1,5 @@
 import { plural } from '../../src/base/plural.js';
-import type { HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
+import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { findSharedMachine } from '../view/failure_domains.js';
 

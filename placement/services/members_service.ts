@@ -6,7 +6,7 @@ import {
   type MembersServer,
   MembersService,
   type MemberStatus,
-} from '../../src/net/gen/skerry/v1/members.js';
+} from '../../src/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { handleIntroduction } from '../group/member_directories.js';
 import { addressBytesMax, memberConnectionWaitMs } from '../limits.js';

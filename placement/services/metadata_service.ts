@@ -2,8 +2,8 @@ import type {
   MetadataEntry as WireEntry,
   MetadataListRequest,
   MetadataServer,
-} from '../../src/net/gen/skerry/v1/metadata.js';
-import { MetadataService } from '../../src/net/gen/skerry/v1/metadata.js';
+} from '../../src/gen/skerry/v1/metadata.js';
+import { MetadataService } from '../../src/gen/skerry/v1/metadata.js';
 import {
   metadataKeyBytesMax,
   metadataPageBytesMax,

@@ -10,12 +10,8 @@ import {
   failedPrecondition,
   type TypedError,
 } from '../../src/model/wire_errors.js';
-import type {
-  PlacementServer,
-  WatchRoutesRequest,
-  WatchRoutesResponse,
-} from '../../src/net/gen/skerry/v1/placement.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import type { PlacementServer, WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
 import { firstVersionWaitMs, idsPerCallMax } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';

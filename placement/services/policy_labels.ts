@@ -1,5 +1,5 @@
 import { hostLabelKey } from '../../src/model/store_labels.js';
-import type { LabelRule } from '../../src/net/gen/skerry/v1/admin.js';
+import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
 import { labelValuesListedMax } from '../limits.js';
 import { leaderPreferences, leaderRank, neverRank } from '../planning/rules/leader_rank.js';
 import {

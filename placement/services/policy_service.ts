@@ -1,7 +1,7 @@
 import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
 import { hasRefinedRules, refinedRulesName } from '../../src/model/placement_policy.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
-import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/net/gen/skerry/v1/admin.js';
+import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
 import {
   labelBytesMax,
   labelsPerStoreMax,

@@ -4,8 +4,8 @@ import type {
   RecoverServer,
   ShardRecovery as WireRecovery,
   ShardRecoveryStatus,
-} from '../../src/net/gen/skerry/v1/recover.js';
-import { RecoverService } from '../../src/net/gen/skerry/v1/recover.js';
+} from '../../src/gen/skerry/v1/recover.js';
+import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { recoveriesPerCommandMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { planRecovery, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';

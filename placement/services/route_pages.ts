@@ -1,5 +1,5 @@
-import type { ShardRoute, Store } from '../../src/net/gen/skerry/v1/meta.js';
-import type { ListRoutesRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ShardRoute, Store } from '../../src/gen/skerry/v1/meta.js';
+import type { ListRoutesRequest } from '../../src/gen/skerry/v1/placement.js';
 import { routesPerPageDefault, routesPerPageMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { ShardTable } from '../state/shard_table.js';

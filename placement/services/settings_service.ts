@@ -1,4 +1,4 @@
-import type { ClusterSetting, HealthWarning, SetSettingsRequest } from '../../src/net/gen/skerry/v1/admin.js';
+import type { ClusterSetting, HealthWarning, SetSettingsRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { settingsAttemptsMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';

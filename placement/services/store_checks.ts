@@ -3,9 +3,9 @@ import { version0Only, version1Only, versionConflict, type VersionRange } from '
 import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
-import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import { judgeLineage } from '../../src/model/lineage.js';
-import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Lineage } from '../../src/gen/skerry/v1/meta.js';
 import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';

@@ -5,7 +5,7 @@ import {
   PlacementService,
   type StoreSessionRequest,
   type StoreSessionResponse,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import { DeferredRequest } from '../../src/net/transport/port/request_bounds.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';

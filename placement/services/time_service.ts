@@ -1,7 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { shardTimeVersion } from '../../src/model/cluster_version.js';
-import type { RepairTimeResponse } from '../../src/net/gen/skerry/v1/admin.js';
-import type { ClockReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
+import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 import { timeRepairWaitMs } from '../limits.js';
 import type { LeaderContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';

@@ -1,6 +1,6 @@
 import { plural } from '../../src/base/plural.js';
-import type { HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { distinctValues } from '../planning/isolation.js';
 import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';

@@ -1,13 +1,7 @@
 import { adminRole, hasExpired } from '../../src/access/authenticator.js';
 import { userNamePattern } from '../../src/model/identity.js';
 import { alreadyExists, failedPrecondition, keyspaceNotFound } from '../../src/model/wire_errors.js';
-import {
-  AccessRules,
-  Permission,
-  type AccessChange,
-  type Role,
-  type Token,
-} from '../../src/net/gen/skerry/v1/access.js';
+import { AccessRules, Permission, type AccessChange, type Role, type Token } from '../../src/gen/skerry/v1/access.js';
 import { accessBytesMax } from '../limits.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { AccessAuthor } from './state_records.js';

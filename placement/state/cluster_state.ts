@@ -8,7 +8,7 @@ import {
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists, serverIsBusy } from '../../src/model/wire_errors.js';
-import { ReplicaRole, type Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
 import { containsId, excludeId } from './id_ranges.js';

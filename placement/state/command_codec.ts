@@ -1,6 +1,6 @@
 import { assert, must } from '../../src/base/assert.js';
-import { AccessChange } from '../../src/net/gen/skerry/v1/access.js';
-import { ReplicaRole, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { AccessChange } from '../../src/gen/skerry/v1/access.js';
+import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementCommand, ShardPlan } from './commands.js';
 
 /**

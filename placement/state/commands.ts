@@ -1,7 +1,7 @@
 import type { VersionRange } from '../../src/model/cluster_version.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { AccessChange } from '../../src/net/gen/skerry/v1/access.js';
-import type { Label, Partitioning, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
+import type { Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import type { OperatorRecord } from './operator_records.js';

@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
-import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
-import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterState } from './cluster_state.js';
 import { type MetaRecord, toShardRecord } from './state_records.js';
 import { StateChanges } from './state_changes.js';

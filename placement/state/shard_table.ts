@@ -1,5 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { inRange } from '../../src/model/encoded_key.js';
 import { shardNotFound } from '../../src/model/wire_errors.js';
 import { TypedFailure } from '../typed_failure.js';

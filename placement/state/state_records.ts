@@ -1,5 +1,5 @@
 import type { ClusterVersion } from '../../src/model/cluster_version.js';
-import type { Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { IdRange } from './id_ranges.js';
 

@@ -1,5 +1,5 @@
-import { StoreState } from '../../src/net/gen/skerry/v1/meta.js';
-import type { ReplicaProgress, ShardReport, StoreReport } from '../../src/net/gen/skerry/v1/placement.js';
+import { StoreState } from '../../src/gen/skerry/v1/meta.js';
+import type { ReplicaProgress, ShardReport, StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
 import {
   firstReportsPauseMs,

@@ -1,4 +1,4 @@
-import type { StoreReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { fullDiskGraceMs, fullDiskMemoryMs, reclaimDelayMs, diskEvacuationRatio } from '../limits.js';
 
 interface DiskHistory {

@@ -1,4 +1,4 @@
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { distinctValues, hostLabel, largestShare, machineName } from '../planning/isolation.js';
 import { hasLabels, type PlacementRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import type { ClusterState } from '../state/cluster_state.js';

@@ -1,7 +1,7 @@
 import { type MirrorReport, mirrorReportPrefix, readMirrorReport } from '../../src/model/mirror_report.js';
 import { describePeer, isWritableRole } from '../../src/model/mirror_state.js';
-import type { HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
-import { type KeyspaceMirror, MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
+import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
+import { type KeyspaceMirror, MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import { mirrorLagWarningMs } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord } from '../state/state_records.js';

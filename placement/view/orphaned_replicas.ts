@@ -1,4 +1,4 @@
-import type { HeldReplica } from '../../src/net/gen/skerry/v1/placement.js';
+import type { HeldReplica } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterState } from '../state/cluster_state.js';
 
 /**

@@ -1,7 +1,7 @@
 import { addDelays } from '../../src/model/delay_buckets.js';
 import { addCounts, zeroCounts } from '../../src/model/request_counts.js';
-import type { RequestCounts, ScopedCounts, StoreActivity } from '../../src/net/gen/skerry/v1/activity.js';
-import type { StoreLoad } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RequestCounts, ScopedCounts, StoreActivity } from '../../src/gen/skerry/v1/activity.js';
+import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
 import { activityWindowMs } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 

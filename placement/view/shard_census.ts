@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import type { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
-import type { ReplicaProgress, ShardReport } from '../../src/net/gen/skerry/v1/placement.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
+import type { ReplicaProgress, ShardReport } from '../../src/gen/skerry/v1/placement.js';
 import { workPerTurnMax } from '../limits.js';
 import { advance, type Steps } from '../paced_work.js';
 import { labelsText, type PlacementRules } from '../planning/rules/placement_rules.js';

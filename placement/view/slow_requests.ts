@@ -1,6 +1,6 @@
 import { findLongestPhase, noPhases, sumPhasesUs } from '../../src/model/request_phases.js';
-import type { SlowRequest } from '../../src/net/gen/skerry/v1/activity.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import type { SlowRequest } from '../../src/gen/skerry/v1/activity.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { laggingLoopMs, slowDiskSyncMs, slowRequestsPerStoreMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 import type { RecentActivity } from './recent_activity.js';

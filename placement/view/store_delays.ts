@@ -1,6 +1,6 @@
 import type { RoundTripRow } from '../../src/model/dashboard_responses.js';
-import type { PeerRoundTrips, StoreActivity } from '../../src/net/gen/skerry/v1/activity.js';
-import type { StoreLoad } from '../../src/net/gen/skerry/v1/placement.js';
+import type { PeerRoundTrips, StoreActivity } from '../../src/gen/skerry/v1/activity.js';
+import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
 import {
   busyCpuCores,
   delayMemoryMs,

@@ -1,4 +1,4 @@
-import type { LinkReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import { connectedLinkFailureMs, linkFailureMs } from '../limits.js';
 
 /** A store cannot open a connection to another one, although both are running. */

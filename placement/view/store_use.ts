@@ -1,4 +1,4 @@
-import type { Replica } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Replica } from '../../src/gen/skerry/v1/meta.js';
 import { hotShardOpsMin } from '../limits.js';
 
 /** The total size and load of the shards on a store. */

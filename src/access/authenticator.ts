@@ -1,6 +1,6 @@
 import type { Identity } from '../model/identity.js';
 import { type TypedError, unauthenticated } from '../model/wire_errors.js';
-import { AccessRules, type Token } from '../net/gen/skerry/v1/access.js';
+import { AccessRules, type Token } from '../gen/skerry/v1/access.js';
 import { Permissions } from './permissions.js';
 
 /** The built-in role that has all permissions. It always exists and cannot be changed. */

@@ -1,5 +1,5 @@
 import { type TypedError, permissionDenied, requirements } from '../model/wire_errors.js';
-import { Permission } from '../net/gen/skerry/v1/access.js';
+import { Permission } from '../gen/skerry/v1/access.js';
 import type { AuthResult } from './authenticator.js';
 
 /**

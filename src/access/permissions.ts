@@ -1,7 +1,7 @@
 import { must } from '../base/assert.js';
 import { endOfPrefix, hasPrefix } from '../model/encoded_key.js';
 import { firstIndex } from '../base/first_index.js';
-import { Permission, type Grant, type User } from '../net/gen/skerry/v1/access.js';
+import { Permission, type Grant, type User } from '../gen/skerry/v1/access.js';
 
 /**
  * The permissions of one user. They are compiled once from the grants of the user's roles and checked on

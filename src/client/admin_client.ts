@@ -24,15 +24,15 @@ import {
   type Schedule,
   type ShardStatus,
   type VerifyShardResponse,
-} from '../net/gen/skerry/v1/admin.js';
-import type { AccessChange, AccessChangeResponse, AccessRules } from '../net/gen/skerry/v1/access.js';
-import { AccessService } from '../net/gen/skerry/v1/access.js';
-import { DebugService } from '../net/gen/skerry/v1/debug.js';
-import { MembersService, type MemberStatus } from '../net/gen/skerry/v1/members.js';
-import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../net/gen/skerry/v1/recover.js';
-import { PlacementService } from '../net/gen/skerry/v1/placement.js';
-import { RecoverService } from '../net/gen/skerry/v1/recover.js';
-import { type Keyspace, Partitioning, type Store } from '../net/gen/skerry/v1/meta.js';
+} from '../gen/skerry/v1/admin.js';
+import type { AccessChange, AccessChangeResponse, AccessRules } from '../gen/skerry/v1/access.js';
+import { AccessService } from '../gen/skerry/v1/access.js';
+import { DebugService } from '../gen/skerry/v1/debug.js';
+import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
+import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
+import { PlacementService } from '../gen/skerry/v1/placement.js';
+import { RecoverService } from '../gen/skerry/v1/recover.js';
+import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
 import {
   checkIsObject,
   checkOptionNames,

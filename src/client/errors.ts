@@ -1,7 +1,7 @@
 import { sharedClass } from '../base/shared_class.js';
 import { redactSecrets } from '../base/redact.js';
 import { permissionDenied } from '../model/wire_errors.js';
-import type { Error as ErrorReply } from '../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
 
 /**
  * The error codes of SkerryError. They are stable, so programs can switch on them.

@@ -1,4 +1,4 @@
-import { type MetadataEntry, MetadataService } from '../net/gen/skerry/v1/metadata.js';
+import { type MetadataEntry, MetadataService } from '../gen/skerry/v1/metadata.js';
 import type { RpcMethod } from '../net/rpc/channel.js';
 import { toBytes, type ValueLike } from './core/arguments.js';
 import { invalidArgument } from './errors.js';

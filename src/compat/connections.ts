@@ -10,7 +10,7 @@
  *   3. negotiateWireVersion() selects version 1 for a batch stream that names the alias.
  *   4. findTranslator() returns what converts the results of that stream.
  *
- * Code outside src/compat imports only this file, directories.ts and migration.ts.
+ * Code outside src/compat imports only this file and directories.ts.
  */
 import type { IncomingHttpHeaders, Settings } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';

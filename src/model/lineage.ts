@@ -1,4 +1,4 @@
-import type { Lineage, Run } from '../net/gen/skerry/v1/meta.js';
+import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
 
 /**
  * The rule that detects old and cloned data directories, for stores and placement members alike (INV-73).

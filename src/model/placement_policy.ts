@@ -1,4 +1,4 @@
-import type { PlacementPolicy } from '../net/gen/skerry/v1/admin.js';
+import type { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 
 /** Whether a policy has rules that need leaderPolicyVersion. Earlier servers would silently ignore them. */
 export function hasRefinedRules({ spreadWithin, leaderFallbacks, neverLead }: Readonly<PlacementPolicy>): boolean {

@@ -1,4 +1,4 @@
-import type { RequestCounts } from '../net/gen/skerry/v1/activity.js';
+import type { RequestCounts } from '../gen/skerry/v1/activity.js';
 
 export function zeroCounts(): RequestCounts {
   return { reads: 0, writes: 0, readBytes: 0, writtenBytes: 0, lockWaits: 0, lockWaitUs: 0, conflicts: 0 };

@@ -1,4 +1,4 @@
-import type { RequestPhases } from '../net/gen/skerry/v1/activity.js';
+import type { RequestPhases } from '../gen/skerry/v1/activity.js';
 
 /** The phases that make up the time of a request in a store. activity.proto describes them. */
 export const phaseNames = ['queue', 'lockWait', 'commit', 'apply', 'engine'] as const;

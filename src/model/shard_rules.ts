@@ -1,4 +1,4 @@
-import { type Replica, ReplicaRole, type Shard } from '../net/gen/skerry/v1/meta.js';
+import { type Replica, ReplicaRole, type Shard } from '../gen/skerry/v1/meta.js';
 
 /*
  * Rules about shard descriptors on which stores and placement must agree. Placement uses them to plan a

@@ -1,5 +1,5 @@
-import type { Error as WireErrorMessage } from '../net/gen/skerry/v1/error.js';
-import type { Shard } from '../net/gen/skerry/v1/meta.js';
+import type { Error as WireErrorMessage } from '../gen/skerry/v1/error.js';
+import type { Shard } from '../gen/skerry/v1/meta.js';
 
 /**
  * Constructors for the typed errors of proto/skerry/v1/error.proto, shared by both servers. The message is

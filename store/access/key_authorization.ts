@@ -2,8 +2,8 @@ import { decodeKey, endOfPrefix, type KeySpan, partitioningHash, tokenBytes } fr
 import type { KeyCoverage, Permissions } from '../../src/access/permissions.js';
 import { isSessionOwner, mayUseSession } from '../../src/access/session_owner.js';
 import { type TypedError, invalidArgument, permissionDenied, requirements } from '../../src/model/wire_errors.js';
-import type { EncodedRange, TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Mutation } from '../../src/net/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

@@ -1,5 +1,5 @@
 import { addCounts, rankings, selectHighest, zeroCounts } from '../../src/model/request_counts.js';
-import type { ChangeLogUse, RequestCounts, ScopedCounts, StoreActivity } from '../../src/net/gen/skerry/v1/activity.js';
+import type { ChangeLogUse, RequestCounts, ScopedCounts, StoreActivity } from '../../src/gen/skerry/v1/activity.js';
 import type { StoreParts } from '../store_parts.js';
 import { activityIntervalMsMin, hottestReportedMax, keyspacesReportedMax } from './limits.js';
 import type { RequestMeter } from './request_meter.js';

@@ -1,9 +1,9 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { RangeDeleteRecord } from '../../src/net/gen/skerry/v1/activity.js';
-import { RoleChangeRecord } from '../../src/net/gen/skerry/v1/mirror.js';
-import type { RangeDeleteRecords } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RangeDeleteRecord } from '../../src/gen/skerry/v1/activity.js';
+import { RoleChangeRecord } from '../../src/gen/skerry/v1/mirror.js';
+import type { RangeDeleteRecords } from '../../src/gen/skerry/v1/placement.js';
 import { decodeErrorResult, decodeWriteResult, type Mutation, ResultKind } from '../../src/net/wire/kv_codec.js';
 import type { Requester, StoreAccess } from '../access/store_access.js';
 import type { KvCall } from '../kv/kv_call.js';

@@ -1,6 +1,6 @@
 import { Prng } from '../../src/base/prng.js';
 import { zeroCounts } from '../../src/model/request_counts.js';
-import type { RequestCounts, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
+import type { RequestCounts, ScopedCounts } from '../../src/gen/skerry/v1/activity.js';
 import { decodeNextKey, type ScanOp } from '../../src/net/wire/kv_codec.js';
 import type { SplitSample } from '../shard/load_split_key.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

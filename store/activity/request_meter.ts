@@ -5,7 +5,7 @@ import { zeroCounts } from '../../src/model/request_counts.js';
 import { sumPhasesUs } from '../../src/model/request_phases.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { RequestCounts, RequestPhases, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
+import type { RequestCounts, RequestPhases, ScopedCounts } from '../../src/gen/skerry/v1/activity.js';
 import { contentBytes, decodeScanOp, OpKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { EngineReadTimer } from './engine_read_timer.js';
 import { KeySampler, type MeasuredShard } from './key_sampler.js';

@@ -1,7 +1,7 @@
 import { inMicrotask } from '../../src/base/microtask.js';
 import type { RequestPhase } from '../../src/model/request_phases.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { RequestPhases } from '../../src/net/gen/skerry/v1/activity.js';
+import type { RequestPhases } from '../../src/gen/skerry/v1/activity.js';
 import type { EntryTiming } from '../../src/consensus/host/host.js';
 
 /**

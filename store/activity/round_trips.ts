@@ -1,7 +1,7 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import type { ClockExchange } from '../../src/consensus/host/host.js';
-import type { PeerRoundTrips } from '../../src/net/gen/skerry/v1/activity.js';
-import type { ClockSample } from '../../src/net/gen/skerry/v1/raft.js';
+import type { PeerRoundTrips } from '../../src/gen/skerry/v1/activity.js';
+import type { ClockSample } from '../../src/gen/skerry/v1/raft.js';
 import { lateRoundTripMs, peersReportedMax } from './limits.js';
 
 /** The round trips to one store in the current interval. */

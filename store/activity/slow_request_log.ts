@@ -1,7 +1,7 @@
 import type { Logger } from '../../src/base/logger.js';
 import { findLongestPhase, phasesInMs, type RequestPhase, sumPhasesUs } from '../../src/model/request_phases.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { type RequestPhases, SlowRequest } from '../../src/net/gen/skerry/v1/activity.js';
+import { type RequestPhases, SlowRequest } from '../../src/gen/skerry/v1/activity.js';
 import { slowRequestLogMs, slowRequestsKeptMax, slowRequestsPerPhaseMax } from './limits.js';
 
 export type SlowRequestDetails = Pick<

@@ -17,7 +17,7 @@
  */
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { ClockSample } from '../../src/net/gen/skerry/v1/raft.js';
+import type { ClockSample } from '../../src/gen/skerry/v1/raft.js';
 import type { ClockExchange } from '../../src/consensus/host/host.js';
 import {
   clockAgreementMs,

@@ -1,6 +1,6 @@
 import pLimit from 'p-limit';
 import { sleep } from '../../src/base/runtime.js';
-import type { ClockReport, RepairTime } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ClockReport, RepairTime } from '../../src/gen/skerry/v1/placement.js';
 import type { ProposalOutcome } from '../../src/consensus/host/host.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeAdmin, proposeWrite } from '../shard/own_proposals.js';

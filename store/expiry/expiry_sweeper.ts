@@ -10,7 +10,7 @@ import {
   ttlKeyToSecond,
 } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';

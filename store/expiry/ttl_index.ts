@@ -2,7 +2,7 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
 import { dataRange, ttlIndexKey, ttlIndexEndSecond } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { readExpiresAtMs, mayExpire, rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
 import { indexEntriesPerTtl, pageRowsMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';

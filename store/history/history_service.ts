@@ -1,7 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { findVersionLack, historyVersion, mirrorVersion } from '../../src/model/cluster_version.js';
 import { classifyRoleChange, compareClaims, compareRecords } from '../../src/model/mirror_state.js';
-import type { MirrorCommand } from '../../src/net/gen/skerry/v1/mirror.js';
+import type { MirrorCommand } from '../../src/gen/skerry/v1/mirror.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
@@ -15,12 +15,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
-import {
-  type HistoryCommand,
-  HistoryOp,
-  HistoryResult,
-  type ReadChanges,
-} from '../../src/net/gen/skerry/v1/history.js';
+import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges } from '../../src/gen/skerry/v1/history.js';
 import type { ProposalOutcome } from '../../src/consensus/host/host.js';
 import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';

@@ -2,7 +2,7 @@ import { historyStepMs } from '../../src/base/limits.js';
 import type { TimerHandle } from '../../src/base/runtime.js';
 import { isCorruptionError } from '../../src/storage/engine.js';
 import type { RowRange } from '../../src/storage/keys.js';
-import type { ChangeLogUse } from '../../src/net/gen/skerry/v1/activity.js';
+import type { ChangeLogUse } from '../../src/gen/skerry/v1/activity.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

@@ -2,7 +2,7 @@ import { inRange, type KeySpan, rangesOverlap } from '../../src/model/encoded_ke
 import { readU64, writeU64 } from '../../src/base/uint64.js';
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
 import { toEncodedKey, readKeyspaceId, type RowRange } from '../../src/storage/keys.js';
-import type { ChangeRecord, LogStream } from '../../src/net/gen/skerry/v1/history.js';
+import type { ChangeRecord, LogStream } from '../../src/gen/skerry/v1/history.js';
 import type { AppliedChange, AppliedChanges, ChangeListener } from '../shard/applied_changes.js';
 import type { ShardState } from '../shard/shard_state.js';
 

@@ -7,8 +7,8 @@ import {
   keyAfter,
 } from '../../src/model/encoded_key.js';
 import type { Engine, Row } from '../../src/storage/engine.js';
-import type { ChangeRecord, HistoryResult, LogStream } from '../../src/net/gen/skerry/v1/history.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { ChangeRecord, HistoryResult, LogStream } from '../../src/gen/skerry/v1/history.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
 import { pageRowsMax } from '../limits.js';
 import { streamsPerPageMax } from './limits.js';

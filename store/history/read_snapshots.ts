@@ -5,7 +5,7 @@ import { sleep } from '../../src/base/runtime.js';
 import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/model/wire_errors.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { EngineError, type EngineView, isCorruptionError } from '../../src/storage/engine.js';
-import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/net/gen/skerry/v1/history.js';
+import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
 import { encodeErrorResult, ResultKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { generatedBytesMax } from '../../src/net/wire/limits.js';
 import { encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';

@@ -5,7 +5,7 @@ import {
   type HistoryHold,
   type LogStream,
   ShardHistory,
-} from '../../src/net/gen/skerry/v1/history.js';
+} from '../../src/gen/skerry/v1/history.js';
 import type { LockTable } from '../transactions/lock_table.js';
 import { holdsMax, inheritedStreamsMax, revisionMarksMax } from './limits.js';
 

@@ -1,5 +1,5 @@
 import { inMicrotask } from '../../src/base/microtask.js';
-import type { EncodedRange } from '../../src/net/gen/skerry/v1/kv.js';
+import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import type { Rows } from './expiry_filter.js';
 import type { KvCall } from './kv_call.js';
 

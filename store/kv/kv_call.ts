@@ -11,7 +11,7 @@ import type { ShardGroup } from '../shard/write_outcome.js';
 import type { ConnectionLocks } from '../transactions/connection_locks.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
-import type { EncodedRange } from '../../src/net/gen/skerry/v1/kv.js';
+import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import { type DeadlineEntry, type DeadlineWheel, notInWheel } from './deadline_wheel.js';
 
 /** The handle through which a client's stream controls a watch. */

@@ -21,7 +21,7 @@ import {
   serverIsBusy,
   type TypedError,
 } from '../../src/model/wire_errors.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type Mutation, needsFullEntry } from '../../src/net/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';

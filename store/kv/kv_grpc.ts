@@ -1,13 +1,13 @@
 import { type handleUnaryCall, type Metadata, type ServerDuplexStream, status } from '@grpc/grpc-js';
 import { clusterMismatch, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
-import type { Check, KvServer, Mutation, ScanResponse, SetResponse } from '../../src/net/gen/skerry/v1/kv.js';
+import type { Check, KvServer, Mutation, ScanResponse, SetResponse } from '../../src/gen/skerry/v1/kv.js';
 import {
   KeyList,
   KvService as KvServiceDefinition,
   RequestHeader,
   ScanOp,
   WriteCommand,
-} from '../../src/net/gen/skerry/v1/kv.js';
+} from '../../src/gen/skerry/v1/kv.js';
 import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls_acceptor.js';
 import type { GrpcService } from '../../src/net/transport/port/grpc_server.js';
 import type { RowsResult, WireOp, WriteResult } from '../../src/net/wire/kv_codec.js';

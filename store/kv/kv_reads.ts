@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import type { AbsenceStamps, CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
 import {

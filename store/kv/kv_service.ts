@@ -6,7 +6,7 @@ import {
   storeNotMatch,
   type TypedError,
 } from '../../src/model/wire_errors.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import {
   decodeOp,
   encodeErrorResult,

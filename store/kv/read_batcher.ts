@@ -3,7 +3,7 @@ import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import { getManyKeysMax } from '../../src/storage/limits.js';
 import { keyAfter } from '../../src/model/encoded_key.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ReadFailure } from '../../src/consensus/host/host.js';
 import { OpKind } from '../../src/net/wire/kv_codec.js';
 import { rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';

@@ -8,7 +8,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import {
   contentBytes,

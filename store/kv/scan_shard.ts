@@ -1,7 +1,7 @@
 import { hasPrefix, keyAfter } from '../../src/model/encoded_key.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/net/wire/kv_codec.js';
 import { countRowsBelow, decodeRowsResult, encodeRowsResult } from '../../src/net/wire/kv_codec.js';
 import { mayExpire, rowHeaderBytesMax, sliceRowHeader } from '../../src/net/wire/row_codec.js';

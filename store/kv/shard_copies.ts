@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { Engine, EngineView, PackedPage } from '../../src/storage/engine.js';
 import { failedPrecondition, serverIsBusy } from '../../src/model/wire_errors.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type CopyOp, encodeCopyPageHead, ResultKind } from '../../src/net/wire/kv_codec.js';
 import {
   busyRetryAfterMs,

@@ -1,6 +1,6 @@
 import { epochNotMatch, notLeader, serverIsBusy, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
-import type { Epoch, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
+import type { Epoch, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { DropReason, Group } from '../../src/consensus/host/host.js';
 import type { WireOp } from '../../src/net/wire/kv_codec.js';
 import { busyRetryAfterMs, epochShardsMax } from '../limits.js';

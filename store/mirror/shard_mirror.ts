@@ -10,7 +10,7 @@ import {
   readOnlyReason,
 } from '../../src/model/mirror_state.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
-import { type MirrorCommand, MirrorRecord, MirrorRole, type ShardMirror } from '../../src/net/gen/skerry/v1/mirror.js';
+import { type MirrorCommand, MirrorRecord, MirrorRole, type ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { tryDecode } from '../shard/own_proposals.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import type { MirrorRejection } from '../shard/write_outcome.js';

@@ -8,8 +8,8 @@ import {
 } from '../../src/model/wire_errors.js';
 import { isJointShard } from '../../src/model/shard_rules.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
-import { type AdminCommand, ConfChangeContext } from '../../src/net/gen/skerry/v1/kv.js';
-import { type Shard, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { type AdminCommand, ConfChangeContext } from '../../src/gen/skerry/v1/kv.js';
+import { type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type {
   CancelMerge,
   ChangeReplicas,
@@ -20,13 +20,9 @@ import type {
   SplitShard,
   StoreCommand,
   TransferLeader,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import type { ProposalOutcome } from '../../src/consensus/host/host.js';
-import {
-  type ConfChange,
-  ConfChangeTransition,
-  ConfChangeType,
-} from '../../src/consensus/raft/confchange/conf_change.js';
+import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import { acceptableChange, getEpoch, sameEpoch } from '../shard/descriptor.js';
 import { pendingEntries } from '../limits.js';
 import { type MergeRejection, findMergeRejection } from '../shard/merge_rules.js';

@@ -1,7 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { storeKey } from '../../src/storage/keys.js';
-import { MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import { type Store, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
+import { MemberList } from '../../src/gen/skerry/v1/members.js';
+import { type Store, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import type { StreamTransport } from '../../src/net/transport/stream_transport.js';
 import type { StoreParts } from '../store_parts.js';
 

@@ -1,4 +1,4 @@
-import { LeaderRankings } from '../../src/net/gen/skerry/v1/placement.js';
+import { LeaderRankings } from '../../src/gen/skerry/v1/placement.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 

@@ -1,5 +1,5 @@
 import type { Runtime } from '../../src/base/runtime.js';
-import type { FailedLink, LinkReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { FailedLink, LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import type { StreamTransport } from '../../src/net/transport/stream_transport.js';
 import { healthyProbeChecks, linkCheckMs, linkReasonLengthMax, linkReasonsMax } from '../limits.js';
 

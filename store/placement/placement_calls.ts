@@ -13,7 +13,7 @@ import {
   type RegisterStoreResponse,
   type StoreSessionRequest,
   type StoreSessionResponse,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/net/rpc/channel.js';
 import { MemberRotation } from '../../src/net/rpc/member_rotation.js';
 import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
@@ -43,7 +43,7 @@ export class PlacementCalls extends MemberRotation {
    * at the same member, only the first one switches.
    */
   recordFailure(address: string, leader = ''): number {
-    this.leave(address);
+    this.advancePast(address);
     if (leader !== '' && leader !== address) this.redirect(leader);
     this.#failures++;
     const rounds = Math.floor(this.#failures / this.addresses.length);
@@ -64,7 +64,7 @@ export class PlacementCalls extends MemberRotation {
     } finally {
       if (!isKnown) {
         markReached('shard-lookup-changes-member');
-        this.leave(address);
+        this.advancePast(address);
       }
     }
   }

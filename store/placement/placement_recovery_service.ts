@@ -8,7 +8,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { EngineError } from '../../src/storage/engine.js';
-import type { CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
+import type { CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import {
   type DescribeStoreRequest,
   type DescribeStoreResponse,
@@ -18,7 +18,7 @@ import {
   type ListReplicasResponse,
   type PlacementRecoveryServer,
   PlacementRecoveryService,
-} from '../../src/net/gen/skerry/v1/placement_recovery.js';
+} from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { GrpcService } from '../../src/net/transport/port/grpc_server.js';
 import { getCallIdentity } from '../../src/net/transport/port/tls_acceptor.js';
 import { replicasPerPageMax } from '../limits.js';

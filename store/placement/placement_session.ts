@@ -8,7 +8,7 @@ import {
   type StoreReport,
   StoreSessionRequest,
   type StoreSessionResponse,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { ActivityReports } from '../activity/activity_reports.js';

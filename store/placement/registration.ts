@@ -8,9 +8,9 @@ import type { Logger } from '../../src/base/logger.js';
 import { type Runtime, sleep, type TimerHandle, within } from '../../src/base/runtime.js';
 import { errorMessage } from '../../src/base/thrown.js';
 import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
-import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Lineage } from '../../src/gen/skerry/v1/meta.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
-import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs, directoryCheckMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
 

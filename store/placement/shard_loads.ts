@@ -1,5 +1,5 @@
 import type { Runtime } from '../../src/base/runtime.js';
-import type { ShardReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { ShardReport } from '../../src/gen/skerry/v1/placement.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 
 /** The time constant of the moving average of the load, in milliseconds. */

@@ -1,12 +1,12 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import type { RangeSize } from '../../src/storage/engine.js';
-import { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import type {
   HeldReplica,
   ReplicaProgress,
   ShardReport,
   StoreSessionRequest,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import type { Group, GroupStatus } from '../../src/consensus/host/host.js';
 import { getEpoch } from '../shard/descriptor.js';
 import {

@@ -2,7 +2,7 @@ import { endOfPrefix, keyAfter } from '../../src/model/encoded_key.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { valueIn } from '../../src/storage/scan_options.js';
-import { type CatalogRow, CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
+import { type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import { catalogPageBytesMax, catalogPageRowsMax } from '../limits.js';
 
 /** The header row is the last update without its rows. */

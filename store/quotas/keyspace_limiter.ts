@@ -1,6 +1,6 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import { quotaExceeded, rateLimited, type TypedError } from '../../src/model/wire_errors.js';
-import type { Allowances, KeyspaceAllowance, KeyspaceRate, RateReport } from '../../src/net/gen/skerry/v1/placement.js';
+import type { Allowances, KeyspaceAllowance, KeyspaceRate, RateReport } from '../../src/gen/skerry/v1/placement.js';
 import type { Priority } from '../kv/write_priority.js';
 import { rateCreditMs, rateSampleMsMin } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';

@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { inRange, isBelow, rangesOverlap } from '../../src/model/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 
 type IndexedRange = Pick<Shard, 'shardId' | 'keyspaceId' | 'startKey' | 'endKey'>;
 

@@ -11,8 +11,8 @@ import {
   readShardId,
 } from '../../src/storage/keys.js';
 import { isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
-import { type ReplicaRecord, ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
-import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { type ReplicaRecord, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { openStagedSnapshot, StagedFileError } from '../../src/consensus/host/snapshots/staging.js';
 import type { LogRecord } from '../../src/consensus/log/raft_log.js';
 import { startingGroupsMax } from '../limits.js';

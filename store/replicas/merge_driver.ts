@@ -1,7 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
-import type { AdminCommand } from '../../src/net/gen/skerry/v1/kv.js';
-import type { MergingInto } from '../../src/net/gen/skerry/v1/meta.js';
+import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
+import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
 import { chooseTransferTarget, type Group } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';

@@ -1,7 +1,7 @@
 import { assert } from '../../src/base/assert.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Engine } from '../../src/storage/engine.js';
-import type { MergingInto, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/consensus/host/host.js';
 import { findMergeOutcome, hasMerged, mergedShards } from '../shard/merge_rules.js';
 import type { MergeHost } from '../shard/shard_host.js';

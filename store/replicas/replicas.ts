@@ -5,13 +5,13 @@ import { failedPrecondition, type TypedError } from '../../src/model/wire_errors
 import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { replicaKey } from '../../src/storage/keys.js';
-import { ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
-import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaDataLostError } from '../../src/consensus/host/replica/prepare_log.js';
-import { CommittedConflictError } from '../../src/consensus/raft/committed_conflict.js';
-import { type Message, MsgType } from '../../src/consensus/raft/message.js';
+import { CommittedConflictError } from '../../src/raft/committed_conflict.js';
+import { type Message, MsgType } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';

@@ -1,4 +1,4 @@
-import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { droppedKeyspacesMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

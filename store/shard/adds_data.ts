@@ -1,4 +1,4 @@
-import { type LogEntry, EntryType } from '../../src/consensus/raft/message.js';
+import { type LogEntry, EntryType } from '../../src/raft/message.js';
 import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
 import { decodeWriteCommand, type Mutation } from '../../src/net/wire/kv_codec.js';
 

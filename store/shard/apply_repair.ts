@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import type { Row } from '../../src/storage/engine.js';
-import type { RepairTimeCommand } from '../../src/net/gen/skerry/v1/kv.js';
+import type { RepairTimeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import { decodeRow, encodeRowHeader } from '../../src/net/wire/row_codec.js';

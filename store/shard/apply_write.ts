@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { mergedSessionsVersion } from '../../src/model/cluster_version.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';

@@ -5,14 +5,14 @@ import { type EngineView, isCorruptionError } from '../../src/storage/engine.js'
 import { keyedRanges, replicaKey, type RowRange, sessionRange } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
 import { valueIn } from '../../src/storage/scan_options.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import { ReplicaChecksum } from '../../src/net/gen/skerry/v1/placement.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 import { isExpired } from '../../src/net/wire/row_codec.js';
 import { checksumPageBytesMax, checksumPageRowsMax, checksumsInFlightMax } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
 import { getEpoch } from './descriptor.js';
 import { decodeReplicaRecord } from './replica_records.js';
-import type { LogStream } from '../../src/net/gen/skerry/v1/history.js';
+import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { affectsSpan, streamRange } from '../history/log_rows.js';
 import type { RowChanges } from './row_changes.js';
 import { errorMessage } from '../../src/base/thrown.js';

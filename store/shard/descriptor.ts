@@ -1,11 +1,7 @@
 import { isJointShard } from '../../src/model/shard_rules.js';
-import { type Epoch, type Replica, ReplicaRole, type Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import {
-  type ConfChange,
-  ConfChangeTransition,
-  ConfChangeType,
-} from '../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfState } from '../../src/consensus/raft/message.js';
+import { type Epoch, type Replica, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
+import type { ConfState } from '../../src/raft/message.js';
 
 /**
  * A shard's membership has two representations: the descriptor gives each replica a role, and the Raft

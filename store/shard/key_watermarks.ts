@@ -1,5 +1,5 @@
 import type { KeySpan } from '../../src/model/encoded_key.js';
-import type { KeyWatermark, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import type { KeyWatermark, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 
 /**
  * The low watermarks of one session in a merged shard, by key range (session_merge.ts). The list is sorted by

@@ -1,5 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { dataRange, toEncodedKey } from '../../src/storage/keys.js';
 import { loadSplitSamplesMin, loadSplitShareMin } from '../limits.js';
 import { splitKeyAt } from './split_shard.js';

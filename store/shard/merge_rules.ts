@@ -1,6 +1,6 @@
 import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
-import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/net/gen/skerry/v1/kv.js';
-import type { MergedShard, MergingInto, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
+import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
 import type { MergeBoundary } from './key_watermarks.js';
 import { mergedShardsMax } from '../limits.js';

@@ -2,7 +2,7 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import type { Engine, RangeSize } from '../../src/storage/engine.js';
 import { dataRange, toEncodedKey } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { pageRowsMax, partialSizeMin, splitPageBytesMax, splitSamplesMax } from '../limits.js';
 import { splitKeyAt } from './split_shard.js';
 

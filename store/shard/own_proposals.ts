@@ -1,4 +1,4 @@
-import { AdminCommand } from '../../src/net/gen/skerry/v1/kv.js';
+import { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { createCommand } from '../../src/net/wire/entry_codec.js';
 import { encodeWriteCommand, type Mutation } from '../../src/net/wire/kv_codec.js';

@@ -1,7 +1,7 @@
 import type { EngineBatch } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/storage/keys.js';
-import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/net/wire/writer.js';
 import type { ShardStateRow } from './session_table.js';
 

@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { sessionKeyWatermarksMax, sessionResultsMax, sessionSequencesMax } from '../limits.js';
 import { findWatermark, joinWatermarks, type MergeBoundary } from './key_watermarks.js';
 import { SessionOwners } from './session_owners.js';

@@ -1,7 +1,7 @@
 import { assert, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { appendCompact } from '../../src/base/short_list.js';
-import { type Finding as StoredFinding, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
 import { findWatermark, type WriteKeys } from './key_watermarks.js';

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { shardTimeVersion } from '../../src/model/cluster_version.js';
-import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { EntryStamp } from '../../src/net/wire/entry_codec.js';
 
 /** The stored form of a shard's clock. It is part of the header row (shard_state.ts). */

@@ -1,5 +1,5 @@
 import type { Row } from '../../src/storage/engine.js';
-import type { MergingInto, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Readiness } from '../../src/consensus/host/host.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { SnapshotHost } from '../snapshots/shard_snapshot.js';

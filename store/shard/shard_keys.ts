@@ -2,7 +2,7 @@ import type { KeySpan } from '../../src/model/encoded_key.js';
 import { endOfPrefix, isBelow, partitioningHash, tokenBytes } from '../../src/model/encoded_key.js';
 import { computeHashToken } from '../../src/model/slot.js';
 import { dataKey, dataRange, type RowRange } from '../../src/storage/keys.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 
 const noKey: Buffer = Buffer.alloc(0);
 

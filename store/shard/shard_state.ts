@@ -1,8 +1,8 @@
 import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { ShardHistory } from '../../src/net/gen/skerry/v1/history.js';
-import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
-import type { ShardMirror } from '../../src/net/gen/skerry/v1/mirror.js';
+import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
+import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import type { ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { mergeMirrors } from '../mirror/shard_mirror.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';

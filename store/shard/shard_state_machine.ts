@@ -1,11 +1,11 @@
 import { assert } from '../../src/base/assert.js';
 import { describeVersionRange, mergedSessionsVersion, supportedVersions } from '../../src/model/cluster_version.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
-import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/net/gen/skerry/v1/kv.js';
-import { ConfChangeContext, ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
-import type { HistoryCommand } from '../../src/net/gen/skerry/v1/history.js';
-import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import type { MirrorCommand } from '../../src/net/gen/skerry/v1/mirror.js';
+import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
+import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
+import type { HistoryCommand } from '../../src/gen/skerry/v1/history.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { MirrorCommand } from '../../src/gen/skerry/v1/mirror.js';
 import type {
   ApplyContext,
   GroupSpec,
@@ -14,8 +14,8 @@ import type {
   StateMachine,
   StateSnapshot,
 } from '../../src/consensus/host/host.js';
-import type { ConfChange } from '../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfState, LogEntry, SnapshotMeta } from '../../src/consensus/raft/message.js';
+import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
+import type { ConfState, LogEntry, SnapshotMeta } from '../../src/raft/message.js';
 import type { Command, EntryStamp } from '../../src/net/wire/entry_codec.js';
 import { LeaderClock } from '../clock/leader_clock.js';
 import { TtlIndexer } from '../expiry/ttl_index.js';

@@ -1,7 +1,7 @@
 import { inRange, partitioningHash, tokenBytes } from '../../src/model/encoded_key.js';
 import { isJointShard } from '../../src/model/shard_rules.js';
-import type { SplitCommand } from '../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { SplitCommand } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
 import type { WriteOutcome } from './write_outcome.js';
 

@@ -1,4 +1,4 @@
-import type { LogEntry } from '../../src/consensus/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { decodeEntryPayload, hasAdminCommand } from '../../src/net/wire/entry_codec.js';
 import { decodeAdmin } from './own_proposals.js';
 

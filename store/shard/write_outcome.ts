@@ -1,4 +1,4 @@
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { MergeRejection } from './merge_rules.js';

@@ -15,8 +15,8 @@ import {
 } from '../../src/storage/keys.js';
 import { nextStart, packedEnd } from '../../src/storage/packed_rows.js';
 import { valueIn } from '../../src/storage/scan_options.js';
-import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
-import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { StagedSnapshot, StateSnapshot } from '../../src/consensus/host/host.js';
 import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageBytesMax } from '../limits.js';

@@ -11,7 +11,7 @@ import type {
   PrepareStep,
   ReleaseStep,
   TransactionId,
-} from '../../src/net/gen/skerry/v1/kv.js';
+} from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';

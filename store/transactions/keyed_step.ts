@@ -1,6 +1,6 @@
 import { keyBytesMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/storage/keys.js';
-import { type EncodedRange, type TransactionId, TransactionStep } from '../../src/net/gen/skerry/v1/kv.js';
+import { type EncodedRange, type TransactionId, TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { WireError } from '../../src/net/wire/kv_codec.js';
 import { decodeUnbounded } from '../../src/net/wire/generated_messages.js';
 import type { ShardKeys } from '../shard/shard_keys.js';

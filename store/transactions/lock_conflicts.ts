@@ -1,7 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { interactiveTransactionVersion } from '../../src/model/cluster_version.js';
 import type { RowRange } from '../../src/storage/keys.js';
-import type { TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import { largeLockTableLimits, lockOverheadBytes, lockTableLimits, rangeLockLimits } from '../limits.js';
 import type { ShardState } from '../shard/shard_state.js';

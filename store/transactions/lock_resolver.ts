@@ -9,8 +9,8 @@ import {
   type Settlement,
   TransactionStep,
   type TransactionId,
-} from '../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+} from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import {
   decodeErrorResult,
   decodeResult,

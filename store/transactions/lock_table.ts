@@ -4,7 +4,7 @@ import { hasPrefix, tokenBytes, toMapKey } from '../../src/model/encoded_key.js'
 import { transactionMsMax } from '../../src/base/limits.js';
 import type { Row } from '../../src/storage/engine.js';
 import { lockKeyToDataKey, dataRange, toEncodedKey, readKeyspaceId } from '../../src/storage/keys.js';
-import { type CommitRecord, KeyLocks, type Lock, type TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import { type CommitRecord, KeyLocks, type Lock, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import { encodeKeyLocks } from '../../src/net/wire/lock_codec.js';
 import { keyLocksMax } from '../limits.js';
 

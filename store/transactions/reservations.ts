@@ -5,7 +5,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { Claim, WaitQueue } from '../../src/model/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
-import type { EncodedRange, ReserveStep } from '../../src/net/gen/skerry/v1/kv.js';
+import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
 import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
 import { readRevision } from '../../src/net/wire/row_codec.js';
 import type { KvCall } from '../kv/kv_call.js';

@@ -1,4 +1,4 @@
-import type { RollbackRecord, TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import type { RollbackRecord, TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import { rollbackRecordsMax } from '../limits.js';
 import { isSameTransaction } from './lock_table.js';
 

@@ -6,8 +6,8 @@ import {
   transactionLifetimeMsMax,
 } from '../../src/base/limits.js';
 import { invalidArgument, keyNotInShard, type TypedError } from '../../src/model/wire_errors.js';
-import type { EncodedRange } from '../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 import { boundBytesMax, clockAheadMsMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';

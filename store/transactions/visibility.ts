@@ -1,6 +1,6 @@
 import type { Row } from '../../src/storage/engine.js';
 import type { RowRange } from '../../src/storage/keys.js';
-import type { TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import { isExpired } from '../../src/net/wire/row_codec.js';
 import { isSameTransaction, type LockConflict, type LockTable, matchesPrefix, prepareTimeUs } from './lock_table.js';
 

@@ -5,7 +5,7 @@ import t from 'tap';
 import { callRequirements } from '../../src/access/call_requirements.js';
 
 t.test('the authorization table lists exactly the methods of all services', async (t) => {
-  const folder = 'dist/src/net/gen/skerry/v1';
+  const folder = 'dist/src/gen/skerry/v1';
   const paths: string[] = [];
   for (const file of readdirSync(folder).filter((name) => name.endsWith('.js'))) {
     const content = (await import(pathToFileURL(resolve(join(folder, file))).href)) as Record<string, unknown>;

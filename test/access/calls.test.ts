@@ -5,19 +5,14 @@ import { authorizationKey, formatAuthorization, hashToken } from '../../src/acce
 import { anonymous } from '../../src/model/identity.js';
 import { must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import { AccessService, Permission } from '../../src/net/gen/skerry/v1/access.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import { DashboardService } from '../../src/net/gen/skerry/v1/dashboard.js';
-import {
-  KvService,
-  Mutation as MutationMessage,
-  RequestHeader,
-  TransactionStep,
-} from '../../src/net/gen/skerry/v1/kv.js';
-import { MembersService } from '../../src/net/gen/skerry/v1/members.js';
-import { MetadataService } from '../../src/net/gen/skerry/v1/metadata.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
-import { RecoverService } from '../../src/net/gen/skerry/v1/recover.js';
+import { AccessService, Permission } from '../../src/gen/skerry/v1/access.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { DashboardService } from '../../src/gen/skerry/v1/dashboard.js';
+import { KvService, Mutation as MutationMessage, RequestHeader, TransactionStep } from '../../src/gen/skerry/v1/kv.js';
+import { MembersService } from '../../src/gen/skerry/v1/members.js';
+import { MetadataService } from '../../src/gen/skerry/v1/metadata.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import type { Headers, RpcChannel, RpcMethod } from '../../src/net/rpc/channel.js';
 import type { Mutation, WireOp, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import {

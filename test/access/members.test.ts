@@ -1,7 +1,7 @@
 import t from 'tap';
 import { authorizationKey, formatAuthorization } from '../../src/access/token.js';
 import { AdminClient, SkerryError } from '../../src/client/index.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { ScriptedCluster } from '../placement/support/scripted_cluster.js';
 
 /* With several placement members, each authorizes calls itself and names the caller when it forwards one. */

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { KeyCoverage, Permissions } from '../../src/access/permissions.js';
-import { Permission } from '../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../src/gen/skerry/v1/access.js';
 
 const { ADMIN, CLUSTER, CLUSTER_READ, METADATA_READ, READ, WRITE } = Permission;
 const key = fc.array(fc.constantFrom(0, 0x61, 0x62, 0xff), { maxLength: 4 }).map((bytes) => Buffer.from(bytes));

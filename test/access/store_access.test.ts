@@ -2,7 +2,7 @@ import t from 'tap';
 import { hashToken } from '../../src/access/token.js';
 import { anonymous } from '../../src/model/identity.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
-import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
+import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { decodeErrorResult, OpKind } from '../../src/net/wire/kv_codec.js';
 import { StoreAccess, type Requester } from '../../store/access/store_access.js';
 import type { Caller } from '../../store/kv/kv_call.js';

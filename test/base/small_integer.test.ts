@@ -7,7 +7,7 @@ import {
   ConfChangeType,
   decodeConfChange,
   encodeConfChange,
-} from '../../src/consensus/raft/confchange/conf_change.js';
+} from '../../src/raft/confchange/conf_change.js';
 import { getU64, putU64 } from '../../src/consensus/log/format.js';
 import { SlotPool } from '../../src/consensus/log/segments/slot_pool.js';
 

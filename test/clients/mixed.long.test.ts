@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import type { AdminClient } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/net/gen/skerry/v1/admin.js';
+import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 import {
   changeShard,
   clusterFor,

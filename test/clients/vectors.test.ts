@@ -8,7 +8,7 @@ import { validateKey } from '../../src/client/core/arguments.js';
 import { classifyFailure, retryTable } from '../../src/client/core/router/retry_table.js';
 import { type Key, KeyCodec } from '../../src/client/kv/key_codec.js';
 import { computeHashToken } from '../../src/model/slot.js';
-import { Error as ErrorReply } from '../../src/net/gen/skerry/v1/error.js';
+import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
 import { assertThrows } from '../support/assertions.js';
 
 /* Checks the JavaScript client against the vectors that the Go and Python clients also have to pass. */

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
-import { VerifyOutcome } from '../../src/net/gen/skerry/v1/admin.js';
+import { VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { assertMatch } from '../support/assertions.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 

@@ -6,7 +6,7 @@ import {
   type LocalClusterOptions,
 } from '../../src/tools/local_cluster/local_cluster.js';
 import type { AdminClient, SkerryError } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/net/gen/skerry/v1/admin.js';
+import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 
 /** A test that releases resources in its teardown. */
 interface Owner {

@@ -12,10 +12,10 @@ import {
 } from '../../src/tools/certificates/certificates.js';
 import { AdminClient, type ClientTls, SkerryClient, SkerryError } from '../../src/client/index.js';
 import type { Data } from '../../src/model/dashboard_responses.js';
-import { Grant, Permission } from '../../src/net/gen/skerry/v1/access.js';
-import { DashboardService } from '../../src/net/gen/skerry/v1/dashboard.js';
-import { MembersService } from '../../src/net/gen/skerry/v1/members.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { Grant, Permission } from '../../src/gen/skerry/v1/access.js';
+import { DashboardService } from '../../src/gen/skerry/v1/dashboard.js';
+import { MembersService } from '../../src/gen/skerry/v1/members.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { dialGrpc } from '../../src/net/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/net/tls/tls_dialler.js';
 import { TlsFiles, type TlsSources } from '../../src/net/tls/tls_files.js';

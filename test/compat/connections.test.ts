@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Client, credentials, Metadata, Server } from '@grpc/grpc-js';
 import t, { type Test } from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { type GetClusterInfoResponse, PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { type GetClusterInfoResponse, PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { dialGrpc } from '../../src/net/rpc/grpc_channel.js';
 import { type RunningMember, startMember } from '../placement/support/running_members.js';
 import { assertMatch } from '../support/assertions.js';

@@ -1,7 +1,7 @@
 /* eslint-disable @typescript-eslint/no-deprecated -- these tests cover the deprecated names */
 import t from 'tap';
 import { AdminClient, type BatchMutation, type KeyValue, SkerryClient } from '../../src/client/index.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { startCluster } from '../../src/testing/index.js';
 import { assertRejects } from '../support/assertions.js';
 

@@ -4,7 +4,7 @@ import t from 'tap';
 import { ownerTag } from '../../src/access/session_owner.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { RpcMethod } from '../../src/net/rpc/channel.js';
 import { clusterFor } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';

@@ -1,12 +1,12 @@
-import { MsgType, newMessage } from '../../src/consensus/raft/message.js';
-import type { Message } from '../../src/consensus/raft/message.js';
+import { MsgType, newMessage } from '../../src/raft/message.js';
+import type { Message } from '../../src/raft/message.js';
 import { must } from '../../src/base/assert.js';
 import { Invariants } from './invariants.js';
 import { Output } from './output.js';
 import { ScriptNode } from './script_node.js';
 import type { NodeOptions } from './script_node.js';
 import { messageText, readyText } from './text.js';
-import { appendThread, applyThread, type Letter } from '../consensus/raft/support/lettered_node.js';
+import { appendThread, applyThread, type Letter } from '../raft/support/lettered_node.js';
 
 const stepErrors = {
   peerNotFound: 'raft: cannot step as peer not found',

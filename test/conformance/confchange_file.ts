@@ -1,13 +1,8 @@
-import type { ChangeError, ChangeOutcome } from '../../src/consensus/raft/confchange/conf_state.js';
-import {
-  emptyConfState,
-  enterJoint,
-  leaveJointChange,
-  simpleChange,
-} from '../../src/consensus/raft/confchange/conf_state.js';
-import type { ConfState } from '../../src/consensus/raft/message.js';
-import { buildPeerStatus } from '../../src/consensus/raft/status.js';
-import { PeerTable } from '../../src/consensus/raft/tracker/peer_table.js';
+import type { ChangeError, ChangeOutcome } from '../../src/raft/confchange/conf_state.js';
+import { emptyConfState, enterJoint, leaveJointChange, simpleChange } from '../../src/raft/confchange/conf_state.js';
+import type { ConfState } from '../../src/raft/message.js';
+import { buildPeerStatus } from '../../src/raft/status.js';
+import { PeerTable } from '../../src/raft/tracker/peer_table.js';
 import { parseOperations } from './operations.js';
 import type { Directive } from './script.js';
 import { configurationText, progressText } from './text.js';

@@ -1,7 +1,7 @@
-import { ConfChangeTransition } from '../../src/consensus/raft/confchange/conf_change.js';
-import { isVoter, normalConfState } from '../../src/consensus/raft/confchange/conf_state.js';
-import { emptyBuffer, MsgType } from '../../src/consensus/raft/message.js';
-import type { ProposeResult } from '../../src/consensus/raft/ready.js';
+import { ConfChangeTransition } from '../../src/raft/confchange/conf_change.js';
+import { isVoter, normalConfState } from '../../src/raft/confchange/conf_state.js';
+import { emptyBuffer, MsgType } from '../../src/raft/message.js';
+import type { ProposeResult } from '../../src/raft/ready.js';
 import { Cluster } from './cluster.js';
 import { parseOperations } from './operations.js';
 import type { Argument, Directive } from './script.js';

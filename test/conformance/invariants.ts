@@ -1,7 +1,7 @@
-import { MsgType } from '../../src/consensus/raft/message.js';
-import type { LogEntry, Message, SnapshotMeta } from '../../src/consensus/raft/message.js';
+import { MsgType } from '../../src/raft/message.js';
+import type { LogEntry, Message, SnapshotMeta } from '../../src/raft/message.js';
 import type { ScriptNode } from './script_node.js';
-import { appendThread, applyThread } from '../consensus/raft/support/lettered_node.js';
+import { appendThread, applyThread } from '../raft/support/lettered_node.js';
 
 export class InvariantError extends Error {}
 

@@ -1,5 +1,5 @@
-import { ConfChangeType } from '../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfChangeSingle } from '../../src/consensus/raft/confchange/conf_change.js';
+import { ConfChangeType } from '../../src/raft/confchange/conf_change.js';
+import type { ConfChangeSingle } from '../../src/raft/confchange/conf_change.js';
 
 const types = new Map<string, ConfChangeType>([
   ['v', ConfChangeType.AddNode],

@@ -1,4 +1,4 @@
-import { jointIndex, jointVotes, majorityIndex, type VoteResult } from '../../src/consensus/raft/quorum/majority.js';
+import { jointIndex, jointVotes, majorityIndex, type VoteResult } from '../../src/raft/quorum/majority.js';
 import type { Argument, Directive } from './script.js';
 
 /* Runs quorum/*.txt files (FORMAT.md section 9). */

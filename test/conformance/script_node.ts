@@ -1,10 +1,10 @@
 import { must } from '../../src/base/assert.js';
-import { decodeConfChange } from '../../src/consensus/raft/confchange/conf_change.js';
-import { EntryType } from '../../src/consensus/raft/message.js';
-import type { LogEntry, HardState, SnapshotMeta } from '../../src/consensus/raft/message.js';
-import { testConfig } from '../consensus/raft/support/group.js';
-import { type Letter, LetteredNode } from '../consensus/raft/support/lettered_node.js';
-import type { ReadOnlyOption } from '../../src/consensus/raft/config.js';
+import { decodeConfChange } from '../../src/raft/confchange/conf_change.js';
+import { EntryType } from '../../src/raft/message.js';
+import type { LogEntry, HardState, SnapshotMeta } from '../../src/raft/message.js';
+import { testConfig } from '../raft/support/group.js';
+import { type Letter, LetteredNode } from '../raft/support/lettered_node.js';
+import type { ReadOnlyOption } from '../../src/raft/config.js';
 import { ScriptStorage, ScriptStorageError } from './script_storage.js';
 
 export const electionTick = 3;

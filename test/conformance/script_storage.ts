@@ -1,6 +1,6 @@
-import { emptyConfState } from '../../src/consensus/raft/confchange/conf_state.js';
-import type { LogEntry, SnapshotMeta } from '../../src/consensus/raft/message.js';
-import { MemoryRaftStorage } from '../consensus/raft/support/memory_storage.js';
+import { emptyConfState } from '../../src/raft/confchange/conf_state.js';
+import type { LogEntry, SnapshotMeta } from '../../src/raft/message.js';
+import { MemoryRaftStorage } from '../raft/support/memory_storage.js';
 
 export class ScriptStorageError extends Error {}
 

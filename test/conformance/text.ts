@@ -1,10 +1,10 @@
-import { ConfChangeType, decodeConfChange } from '../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfChangeSingle } from '../../src/consensus/raft/confchange/conf_change.js';
-import { EntryType, MsgType } from '../../src/consensus/raft/message.js';
-import type { ConfState, LogEntry, HardState, MsgTypeName, SnapshotMeta } from '../../src/consensus/raft/message.js';
-import type { Role } from '../../src/consensus/raft/ready.js';
-import type { PeerStatus } from '../../src/consensus/raft/status.js';
-import { appendThread, applyThread, type Letter, type LetteredReady } from '../consensus/raft/support/lettered_node.js';
+import { ConfChangeType, decodeConfChange } from '../../src/raft/confchange/conf_change.js';
+import type { ConfChangeSingle } from '../../src/raft/confchange/conf_change.js';
+import { EntryType, MsgType } from '../../src/raft/message.js';
+import type { ConfState, LogEntry, HardState, MsgTypeName, SnapshotMeta } from '../../src/raft/message.js';
+import type { Role } from '../../src/raft/ready.js';
+import type { PeerStatus } from '../../src/raft/status.js';
+import { appendThread, applyThread, type Letter, type LetteredReady } from '../raft/support/lettered_node.js';
 
 /* Formats Raft state and messages as they appear in the conformance files (FORMAT.md section 5). */
 

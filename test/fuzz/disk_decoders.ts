@@ -1,14 +1,14 @@
 import { must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { rowLoader, packedEnd, packRows } from '../../src/storage/packed_rows.js';
-import { KeyLocks, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
-import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
+import { KeyLocks, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import {
   ConfChangeTransition,
   ConfChangeType,
   decodeConfChange,
   encodeConfChange,
-} from '../../src/consensus/raft/confchange/conf_change.js';
+} from '../../src/raft/confchange/conf_change.js';
 import { crc32 } from 'node:zlib';
 import {
   decodeIdentity,

@@ -1,7 +1,7 @@
 import { decodeKey, encodeKey } from '../../src/frontends/deno_kv/kv/key_codec.js';
 import { DenoKvError } from '../../src/frontends/deno_kv/data/values.js';
 import { decodeRanges, decodeWrite } from '../../src/frontends/deno_kv/messages.js';
-import * as deno from '../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import * as deno from '../../src/gen/skerry/deno/v1/kv_connect.js';
 import { Pattern } from '../../src/frontends/redis/glob.js';
 import { RequestParser } from '../../src/frontends/redis/protocol/request_parser.js';
 import type { Decoder } from './decoder.js';

@@ -28,7 +28,7 @@ function fuzzWith(
 
 t.test('finds an injected bug that throws an unexpected error', async (t) => {
   const fault = {
-    file: 'src/consensus/raft/confchange/conf_change.js',
+    file: 'src/raft/confchange/conf_change.js',
     find: 'data.length < contextAt',
     replace: 'false',
   };

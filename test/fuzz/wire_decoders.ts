@@ -1,13 +1,13 @@
 import type { ServiceDefinition } from '@grpc/grpc-js';
 import { frameBytesMax } from '../../src/base/limits.js';
-import { AccessService, Permission } from '../../src/net/gen/skerry/v1/access.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import { BatchWriteRequest, KvService } from '../../src/net/gen/skerry/v1/kv.js';
-import { MembersService } from '../../src/net/gen/skerry/v1/members.js';
-import { MetadataService } from '../../src/net/gen/skerry/v1/metadata.js';
-import { PlacementService, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
-import { RaftTransportService } from '../../src/net/gen/skerry/v1/raft.js';
-import { RecoverService } from '../../src/net/gen/skerry/v1/recover.js';
+import { AccessService, Permission } from '../../src/gen/skerry/v1/access.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { BatchWriteRequest, KvService } from '../../src/gen/skerry/v1/kv.js';
+import { MembersService } from '../../src/gen/skerry/v1/members.js';
+import { MetadataService } from '../../src/gen/skerry/v1/metadata.js';
+import { PlacementService, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
+import { RaftTransportService } from '../../src/gen/skerry/v1/raft.js';
+import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import {
   encodeFrameHeader,
   encodePreamble,

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { judgeLineage, lineageRunsMax, type LineageVerdict } from '../../src/model/lineage.js';
-import type { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Lineage } from '../../src/gen/skerry/v1/meta.js';
 import { lineageOf } from './lineages.js';
 
 const at = (sequence: number, lineage: Lineage): Lineage => ({ ...lineage, sequence });

@@ -1,4 +1,4 @@
-import { Lineage } from '../../src/net/gen/skerry/v1/meta.js';
+import { Lineage } from '../../src/gen/skerry/v1/meta.js';
 
 /** A lineage whose last run has just begun. A run with a higher id started later. */
 export function lineageOf(...runs: (readonly [runId: number, startSequence: number])[]): Lineage {

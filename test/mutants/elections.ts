@@ -181,7 +181,7 @@ const campaignFaults: readonly Mutant[] = [
         "if (typeof page === 'string' || page.length === 0) return page !== 'compacted';",
       ),
     ],
-    killedBy: ['consensus/raft/election'],
+    killedBy: ['raft/election'],
   },
   mutant(
     'candidates-depose-a-leader-that-is-heard',

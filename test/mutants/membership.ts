@@ -244,7 +244,7 @@ const sessionFaults: readonly Mutant[] = [
         '',
       ),
     ],
-    killedBy: ['consensus/raft/changer'],
+    killedBy: ['raft/changer'],
   },
 ];
 

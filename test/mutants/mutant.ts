@@ -1,6 +1,6 @@
 /** A replacement in one source file. The text must occur in it exactly once. */
 export interface Edit {
-  /** Relative to the repository, e.g. `src/consensus/raft/election.ts`. */
+  /** Relative to the repository, e.g. `src/raft/election.ts`. */
   readonly file: string;
   readonly find: string;
   readonly replace: string;
@@ -16,13 +16,13 @@ export interface Mutant {
    */
   readonly breaks: string;
   readonly edits: readonly Edit[];
-  /** Tests that are run first, as `consensus/raft/election` for test/consensus/raft/election.test.ts. */
+  /** Tests that are run first, as `raft/election` for test/raft/election.test.ts. */
   readonly killedBy: readonly string[];
   /** For a mutant that no test can distinguish from the original, the argument why. */
   readonly equivalent?: string;
 }
 
-/** Shorthand for the common mutant that has one edit in src/consensus/raft and one test file. */
+/** Shorthand for the common mutant that has one edit in src/raft and one test file. */
 export function mutant(
   name: string,
   breaks: string,
@@ -31,12 +31,12 @@ export function mutant(
   find: string,
   replace: string,
 ): Mutant {
-  return { name, breaks, edits: [inCore(file, find, replace)], killedBy: [`consensus/raft/${killedBy}`] };
+  return { name, breaks, edits: [inCore(file, find, replace)], killedBy: [`raft/${killedBy}`] };
 }
 
 /** An edit of a file of the Raft core. */
 export function inCore(file: string, find: string, replace: string): Edit {
-  return { file: `src/consensus/raft/${file}.ts`, find, replace };
+  return { file: `src/raft/${file}.ts`, find, replace };
 }
 
 /** Returns the edited text, or the reason why the edit does not apply. */

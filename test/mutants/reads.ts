@@ -54,7 +54,7 @@ const roundFaults: readonly Mutant[] = [
         '    this.round = Math.max(this.#waiting.find((read) => read.round === 0)?.context ?? this.round, 1);\n',
       ),
     ],
-    killedBy: ['consensus/raft/reads'],
+    killedBy: ['raft/reads'],
   },
   mutant(
     'round-that-was-never-sent-counts',
@@ -259,7 +259,7 @@ const leaseFaults: readonly Mutant[] = [
         '  peer.ackedRound = round;\n  leadership.reads.answeredAt = core.ticks;\n',
       ),
     ],
-    killedBy: ['consensus/raft/reads'],
+    killedBy: ['raft/reads'],
   },
   mutant(
     'voided-lease-is-used',

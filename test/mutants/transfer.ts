@@ -14,7 +14,7 @@ export const transfer: readonly Mutant[] = [
         ') return false;',
       ),
     ],
-    killedBy: ['consensus/raft/transfer'],
+    killedBy: ['raft/transfer'],
   },
   mutant(
     'lease-is-back-after-a-transfer-that-was-given-up',

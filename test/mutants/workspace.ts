@@ -19,7 +19,7 @@ const folders = [
   'src',
   'store',
   'placement',
-  'test/consensus/raft',
+  'test/raft',
   'test/consensus/host',
   'test/placement',
   'test/sim',
@@ -138,10 +138,10 @@ function typescriptFiles(folder: string): readonly string[] {
 
 /** Returns the tests of the Raft core, with the slowest last. */
 export function coreTests(): readonly string[] {
-  const names = readdirSync('test/consensus/raft')
+  const names = readdirSync('test/raft')
     .filter((file) => file.endsWith('.test.ts'))
-    .map((file) => `consensus/raft/${file.slice(0, -'.test.ts'.length)}`);
-  const slow = (name: string): number => (name === 'consensus/raft/random_group' ? 1 : 0);
+    .map((file) => `raft/${file.slice(0, -'.test.ts'.length)}`);
+  const slow = (name: string): number => (name === 'raft/random_group' ? 1 : 0);
   return names.sort((a, b) => slow(a) - slow(b) || a.localeCompare(b));
 }
 

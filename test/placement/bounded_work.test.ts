@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import type { PageContext } from '../../placement/dashboard/page_query.js';
 import { buildPage } from '../../placement/dashboard/pages.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import { Partitioning, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { storesMax } from '../../placement/limits.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';

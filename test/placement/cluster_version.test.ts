@@ -1,9 +1,9 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { supportedVersions, versionHoldKey } from '../../src/model/cluster_version.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import { MembersService } from '../../src/net/gen/skerry/v1/members.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { MembersService } from '../../src/gen/skerry/v1/members.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { appliedKey } from '../../placement/state/rows.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assertMatch } from '../support/assertions.js';

@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import type { AdminClient } from '../../src/client/index.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { dataRange } from '../../src/storage/keys.js';
-import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { SimCluster } from '../sim/cluster.js';
 import { planOf } from '../sim/plan.js';
 import { keyspaceName } from '../sim/workload.js';

@@ -6,7 +6,7 @@ import { createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../../pla
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assert } from '../../src/base/assert.js';
 import { hashSplitKeys } from '../../src/model/encoded_key.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 
 /** A keyspace that is being created, and the create commands that its stores received. */
 class Creation {

@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { AdminClient, MetaClient, SkerryError } from '../../src/client/index.js';
-import { MemberRole } from '../../src/net/gen/skerry/v1/members.js';
+import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import type { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import {
   formerMemberRetentionMs,

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { AdminService, OperatorState } from '../../src/net/gen/skerry/v1/admin.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { AdminService, OperatorState } from '../../src/gen/skerry/v1/admin.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import type { LeaderWorkSettings } from '../../placement/leader/leader_work.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../placement/planning/planning_settings.js';
 import { ScriptedCluster } from './support/scripted_cluster.js';

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import type { GetClusterStatusResponse, ShardStatus } from '../../src/net/gen/skerry/v1/admin.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import type { Replica } from '../../src/net/gen/skerry/v1/meta.js';
+import type { GetClusterStatusResponse, ShardStatus } from '../../src/gen/skerry/v1/admin.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { Replica } from '../../src/gen/skerry/v1/meta.js';
 import { assertMatch } from '../support/assertions.js';
 import { ScriptedCluster } from './support/scripted_cluster.js';
 

@@ -2,8 +2,8 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { notLeader } from '../../src/model/wire_errors.js';
-import { ReplicaChecksum } from '../../src/net/gen/skerry/v1/placement.js';
-import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
+import { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import {
   inconsistenciesMax,
   scrubReplyMs,

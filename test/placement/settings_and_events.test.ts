@@ -6,7 +6,7 @@ import type { PlacementCommand } from '../../placement/state/commands.js';
 import { MetadataTable } from '../../placement/state/metadata_table.js';
 import { must } from '../../src/base/assert.js';
 import { AdminClient, MetaClient } from '../../src/client/index.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { startCluster } from '../../src/testing/index.js';
 import { shardId as idOf, shardsOf, storesOf } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';

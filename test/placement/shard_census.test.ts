@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { Partitioning, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import { MirrorRole } from '../../src/net/gen/skerry/v1/mirror.js';
-import { StoreReport } from '../../src/net/gen/skerry/v1/placement.js';
+import { Partitioning, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
+import { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { firstReportsPauseMs, workPerTurnMax } from '../../placement/limits.js';
 import { finish } from '../../placement/paced_work.js';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';

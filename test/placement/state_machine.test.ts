@@ -2,7 +2,7 @@ import t from 'tap';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import type { StagedSnapshot } from '../../src/consensus/host/host.js';
-import type { ConfState } from '../../src/consensus/raft/message.js';
+import type { ConfState } from '../../src/raft/message.js';
 import { PlacementStateMachine, placementCommandKind } from '../../placement/group/placement_state_machine.js';
 import { encodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
-import { type Allowances, type CatalogUpdate, PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { type Allowances, type CatalogUpdate, PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { streamedNumbersMax } from '../../src/net/transport/limits.js';
 import { deferDecoding, DeferredRequest, limitRequests } from '../../src/net/transport/port/request_bounds.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';

@@ -1,9 +1,9 @@
 import t from 'tap';
 import type { Runtime } from '../../src/base/runtime.js';
-import { Partitioning, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import type { StoreCommand, StoreSessionResponse, WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
-import { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { StoreCommand, StoreSessionResponse, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
+import { MemberList } from '../../src/gen/skerry/v1/members.js';
 import { LeaderTable } from '../../placement/view/leader_table.js';
 import {
   commandsPerFrameMax,
@@ -171,7 +171,7 @@ t.test('rejects watchers above the limit, and closes mirrors when leadership is 
   feed.watch(0, true, mirror);
   for (let i = 1; i < watchersMin; i++) feed.watch(0, false, new Sink());
   t.equal(feed.watch(0, false, new Sink()), null);
-  feed.endMirrors();
+  feed.endMemberSubscriptions();
   t.ok(mirror.ended);
   t.equal(feed.size, watchersMin - 1);
 });

@@ -2,7 +2,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { connect, SkerryError } from '../../src/client/index.js';
-import { KvService, SetRequest } from '../../src/net/gen/skerry/v1/kv.js';
+import { KvService, SetRequest } from '../../src/gen/skerry/v1/kv.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { SkerryCommand } from '../compat/support/command.js';
 import { buildRelease, importEntry, requiresRelease } from '../compat/support/releases.js';

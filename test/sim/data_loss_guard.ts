@@ -1,6 +1,6 @@
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import { EntryType } from '../../src/consensus/raft/message.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { EntryType } from '../../src/raft/message.js';
 import { epochIsNewer } from '../../placement/state/state_records.js';
 import { getEpoch } from '../../store/shard/descriptor.js';
 import type { SimCluster } from './cluster.js';

@@ -1,7 +1,7 @@
 import { Prng } from '../../src/base/prng.js';
 import type { AdminClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { isMerge } from '../../placement/operators/operator.js';
 import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/storage/keys.js';
 import type { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
-import { ReplicaState, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isExpired } from '../../src/net/wire/row_codec.js';
 import { decodeReplicaRecord } from '../../store/shard/replica_records.js';
 import { headerRowId, historyRowId } from '../../store/shard/shard_state.js';

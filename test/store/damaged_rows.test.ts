@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
 import { dataRange } from '../../src/storage/keys.js';
 import { assertMatch } from '../support/assertions.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { assertMatch } from '../support/assertions.js';
 import { del, set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';

@@ -1,8 +1,8 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { sleep } from '../../src/base/runtime.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import type { ReplicaChange } from '../../src/net/gen/skerry/v1/placement.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { ReplicaChange } from '../../src/gen/skerry/v1/placement.js';
 import { OpKind } from '../../src/net/wire/kv_codec.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import { set, write } from './support/machine_driver.js';

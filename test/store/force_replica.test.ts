@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { Epoch } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Epoch } from '../../src/gen/skerry/v1/meta.js';
 import { staleReplicaMs } from '../../store/limits.js';
 import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';

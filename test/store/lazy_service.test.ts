@@ -2,7 +2,7 @@ import { EventEmitter, once } from 'node:events';
 import { status } from '@grpc/grpc-js';
 import t from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
-import { GatewayService } from '../../src/net/gen/skerry/gateway/v1/gateway.js';
+import { GatewayService } from '../../src/gen/skerry/gateway/v1/gateway.js';
 import { LazyService, type LoadedService } from '../../store/lazy_service.js';
 import { assertMatch } from '../support/assertions.js';
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';
-import { ReplicaRole, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';

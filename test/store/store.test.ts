@@ -1,10 +1,10 @@
 import t from 'tap';
 import { partitioningHash } from '../../src/model/encoded_key.js';
 import { keyBytesMax, valueBytesMax } from '../../src/base/limits.js';
-import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
-import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
-import type { ReplicaChange } from '../../src/net/gen/skerry/v1/placement.js';
-import { MsgType, newMessage } from '../../src/consensus/raft/message.js';
+import { Consistency } from '../../src/gen/skerry/v1/kv.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { ReplicaChange } from '../../src/gen/skerry/v1/placement.js';
+import { MsgType, newMessage } from '../../src/raft/message.js';
 import { encodeKeyList, encodeScanOp, encodeWriteCommand, OpKind, type ScanOp } from '../../src/net/wire/kv_codec.js';
 import { opOverheadBytes, sessionSequencesMax, shardBytesMax } from '../../store/limits.js';
 import { assertMatch } from '../support/assertions.js';

@@ -6,10 +6,10 @@ import { resolveConfig } from '../../src/base/config/config_schema.js';
 import { partitioningHash } from '../../src/model/encoded_key.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { clusterMismatch, failedPrecondition, keyspaceNotFound } from '../../src/model/wire_errors.js';
-import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
-import { KvService, RequestHeader } from '../../src/net/gen/skerry/v1/kv.js';
-import { MemberList } from '../../src/net/gen/skerry/v1/members.js';
-import { ReplicaRole, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import { KvService, RequestHeader } from '../../src/gen/skerry/v1/kv.js';
+import { MemberList } from '../../src/gen/skerry/v1/members.js';
+import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
 import {
   GetClusterInfoResponse,
   type PlacementServer,
@@ -17,7 +17,7 @@ import {
   type RegisterStoreRequest,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../src/net/gen/skerry/v1/placement.js';
+} from '../../src/gen/skerry/v1/placement.js';
 import { type GrpcServer, startGrpcServer } from '../../src/net/transport/port/grpc_server.js';
 import { AddressInUseError } from '../../src/net/transport/port/host_port.js';
 import { encodeBatchRequest, decodeBatchResponse, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';

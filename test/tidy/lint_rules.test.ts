@@ -31,7 +31,7 @@ function broken(filename: string, code: string): (string | null)[] {
 const forbiddenPackages: Readonly<Record<string, readonly string[]>> = {
   'src/base': ['node:fs', 'pino'],
   'src/model': ['node:fs'],
-  'src/consensus/raft': ['node:fs'],
+  'src/raft': ['node:fs'],
   'src/consensus/log': ['@grpc/grpc-js'],
   'src/consensus/host': ['@nxtedition/rocksdb', '@grpc/grpc-js'],
   'src/storage': ['@grpc/grpc-js'],
@@ -57,12 +57,12 @@ const aboveKernel = [
   'src/tools/backup',
   'src/tools/dashboard',
   'src/compat',
-  'src/compat/format1',
+  'src/tools/salvage/format1',
   'src/testing',
 ];
 const forbiddenFolders: Readonly<Record<string, readonly string[]>> = {
-  'src/base': ['src/model', 'src/consensus/raft', 'src/net/wire', 'store'],
-  'src/consensus/raft': ['src/net/gen', 'src/net/wire', 'src/consensus/log'],
+  'src/base': ['src/model', 'src/raft', 'src/net/wire', 'store'],
+  'src/raft': ['src/gen', 'src/net/wire', 'src/consensus/log'],
   'src/consensus/log': ['src/storage', 'src/consensus/host'],
   'src/consensus/host': [...aboveKernel, 'store'],
   'src/storage': [...aboveKernel, 'src/consensus/log', 'store'],
@@ -71,10 +71,10 @@ const forbiddenFolders: Readonly<Record<string, readonly string[]>> = {
   'src/net/tls': ['src/net/rpc', 'src/net/transport'],
   'src/net/rpc': ['src/net/transport', 'src/client'],
   'src/net/transport': [...aboveKernel, 'src/consensus/host', 'src/server', 'placement'],
-  'src/client': ['src/consensus/raft', 'src/frontends/redis', 'src/compat', 'store'],
+  'src/client': ['src/raft', 'src/frontends/redis', 'src/compat', 'store'],
   'src/testing': ['src/tools/cli'],
   'src/tools/local_cluster': ['src/tools/cli', 'src/testing', 'store'],
-  'src/tools/dashboard': ['src/base', 'src/net/gen'],
+  'src/tools/dashboard': ['src/base', 'src/gen'],
   'src/tools/cli': ['src/testing', 'src/storage', 'placement/state'],
   store: [...aboveKernel, 'placement/state'],
   placement: [...aboveKernel, 'store'],
@@ -108,7 +108,7 @@ t.test('the kernel of a store reaches earlier releases only through the hooks, i
   for (const form of ["import 'PATH';", "import('PATH');", "export * from 'PATH';", "export { a } from 'PATH';"]) {
     const check = (target: string): unknown => broken(file, form.replace('PATH', specifier(file, target)));
     for (const hook of ['connections', 'directories']) t.strictSame(check(`src/compat/${hook}.js`), [], form);
-    for (const other of ['compat/migration', 'compat/wire1/translator', 'frontends/redis/index']) {
+    for (const other of ['tools/salvage/format1/index', 'compat/wire1/translator', 'frontends/redis/index']) {
       t.strictSame(check(`src/${other}.js`), ['skerry/layers'], `${form} ${other}`);
     }
   }
@@ -124,14 +124,7 @@ const impure = {
 };
 
 t.test('pure folders have no clock, randomness, timer or promise', async (t) => {
-  const pure = [
-    'src/base',
-    'src/model',
-    'src/consensus/raft/log',
-    'src/net/wire',
-    'placement/state',
-    'placement/planning',
-  ];
+  const pure = ['src/base', 'src/model', 'src/raft/log', 'src/net/wire', 'placement/state', 'placement/planning'];
   const directories = ['checkers', 'schedulers', 'rules'].map((directory) => `placement/planning/${directory}`);
   for (const folder of [...pure, ...directories]) {
     for (const [code, rule] of Object.entries(impure)) {

@@ -75,6 +75,6 @@ t.test('a change selects the tests that import, start or read the file', async (
 });
 
 t.test('the selection finds the real servers behind a test of processes', async (t) => {
-  const tests = ['dist/test/cluster/kv.test.js', 'dist/test/consensus/raft/log.test.js'];
+  const tests = ['dist/test/cluster/kv.test.js', 'dist/test/raft/log.test.js'];
   t.strictSame(selectAffected(tests, ['store/store_metrics.ts']), tests.slice(0, 1));
 });

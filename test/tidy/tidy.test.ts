@@ -10,7 +10,7 @@ const roots = ['src', 'store', 'placement', 'test', 'bench'];
 function sources(directory: string): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = join(directory, entry.name);
-    if (entry.isDirectory()) return path === join('src', 'net', 'gen') ? [] : sources(path);
+    if (entry.isDirectory()) return path === join('src', 'gen') ? [] : sources(path);
     return entry.name.endsWith('.ts') ? [path] : [];
   });
 }

@@ -1,10 +1,6 @@
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
-import {
-  PlacementService,
-  StoreSessionRequest,
-  StoreSessionResponse,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService, StoreSessionRequest, StoreSessionResponse } from '../../../src/gen/skerry/v1/placement.js';
 import type { RpcChannel, RpcStream } from '../../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 import { reportDelayMs, sessionFrameShardsMax } from '../../../store/limits.js';

@@ -1,6 +1,6 @@
 import { assert } from '../../../src/base/assert.js';
-import type { ConfState, LogEntry } from '../../../src/consensus/raft/message.js';
-import type { EntriesUnavailable, RaftStorage } from '../../../src/consensus/raft/storage.js';
+import type { ConfState, LogEntry } from '../../../src/raft/message.js';
+import type { EntriesUnavailable, RaftStorage } from '../../../src/raft/storage.js';
 
 /** An append-only Raft log in an array, for a new group whose leader never changes. */
 export class ArrayLog implements RaftStorage {

@@ -8,7 +8,7 @@ import type { ApplyContext, Group, StateMachine, StateSnapshot } from '../../../
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import { MultiRaft } from '../../../src/consensus/host/multiraft.js';
 import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
-import { emptyConfState } from '../../../src/consensus/raft/confchange/conf_state.js';
+import { emptyConfState } from '../../../src/raft/confchange/conf_state.js';
 import { openRaftLog } from '../../../src/consensus/log/raft_log.js';
 import { ownCpuMs } from '../process_meters.js';
 import {

@@ -4,12 +4,12 @@ import { Prng } from '../../../src/base/prng.js';
 import { HostLeaseClock } from '../../../src/consensus/host/liveness/lease_clock.js';
 import { defaultOptions } from '../../../src/consensus/host/options.js';
 import { coreSettings } from '../../../src/consensus/host/replica/peer_parts.js';
-import type { RaftSettings } from '../../../src/consensus/raft/config.js';
-import { emptyConfState } from '../../../src/consensus/raft/confchange/conf_state.js';
-import type { Message } from '../../../src/consensus/raft/message.js';
-import { entriesBytes } from '../../../src/consensus/raft/message.js';
-import { RawNode } from '../../../src/consensus/raft/raw_node.js';
-import type { Ready } from '../../../src/consensus/raft/ready.js';
+import type { RaftSettings } from '../../../src/raft/config.js';
+import { emptyConfState } from '../../../src/raft/confchange/conf_state.js';
+import type { Message } from '../../../src/raft/message.js';
+import { entriesBytes } from '../../../src/raft/message.js';
+import { RawNode } from '../../../src/raft/raw_node.js';
+import type { Ready } from '../../../src/raft/ready.js';
 import { ArrayLog } from './array_log.js';
 
 const options = { ...defaultOptions, leases: false };

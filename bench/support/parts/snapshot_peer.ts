@@ -8,7 +8,7 @@ import type { Engine } from '../../../src/storage/engine.js';
 import { selectAccelerator } from '../../../src/storage/open_engine.js';
 import { loadBinding } from '../../../src/storage/rocksdb/load_binding.js';
 import { openRocksdbEngine } from '../../../src/storage/rocksdb/rocksdb_engine.js';
-import { ReplicaRole, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { StagedSnapshot } from '../../../src/consensus/host/host.js';
 import { StagedFileWriter } from '../../../src/consensus/host/snapshots/staging.js';
 import { NodeDisk } from '../../../src/consensus/log/node_disk.js';

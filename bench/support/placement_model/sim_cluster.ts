@@ -2,15 +2,15 @@ import { assert, must } from '../../../src/base/assert.js';
 import { hashSplitKeys } from '../../../src/model/encoded_key.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { Prng } from '../../../src/base/prng.js';
-import type { Label, Replica, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Label, Replica, Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import {
   type ChangeReplicas,
   type MergeShard,
   type SplitShard,
   type StoreCommand,
   StoreReport,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { placeInitially } from '../../../placement/planning/initial_placement.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';

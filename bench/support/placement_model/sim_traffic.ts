@@ -1,5 +1,5 @@
 import type { Prng } from '../../../src/base/prng.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { dataKey } from '../../../src/storage/keys.js';
 import { ShardLoads } from '../../../store/placement/shard_loads.js';
 import { findLoadSplitKey } from '../../../store/shard/load_split_key.js';

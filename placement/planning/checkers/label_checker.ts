@@ -1,4 +1,4 @@
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, leaderCount, findLowestScore, eligibleSuccessors, voterHolders } from '../choose_target.js';
 import type { Rejection } from '../blocking_reason.js';
 import { minEqualPairs } from '../isolation.js';

@@ -1,5 +1,5 @@
 import { isJointShard } from '../../../src/model/shard_rules.js';
-import { type Replica, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, holders } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { isOnSeparateHost } from '../isolation.js';
@@ -8,7 +8,7 @@ import type { ShardRecord } from '../../state/state_records.js';
 import { hasLabels, labelsText } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
 import { blocked, type CheckResult, repair, healthy } from './check_result.js';
-import type { LearnerRule } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
 
 /**
  * Handles two kinds of learners:

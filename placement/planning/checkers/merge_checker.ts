@@ -1,7 +1,7 @@
 import type { ClusterView } from '../../view/cluster_view.js';
 import { voterHolders } from '../choose_target.js';
 import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_reason.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { isMerge } from '../../operators/operator.js';
 import { alignment, mergeSteps } from '../../operators/plans.js';
 import { computeRuleFit, findRegression } from '../rules/fit.js';

@@ -1,5 +1,5 @@
 import { must } from '../../../src/base/assert.js';
-import { type Replica, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, holders, replicaScore, voterHolders } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { isOnSeparateHost } from '../isolation.js';

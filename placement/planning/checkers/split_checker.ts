@@ -1,6 +1,6 @@
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Step } from '../../operators/step.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
 import type { BlockingReason } from '../blocking_reason.js';

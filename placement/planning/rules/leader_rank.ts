@@ -1,4 +1,4 @@
-import type { LabelRule } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { LabelRule } from '../../../src/gen/skerry/v1/admin.js';
 import { hasLabels, type Labelled, labelsText, type PlacementRules } from './placement_rules.js';
 
 /** The rank of a store that should never lead. */

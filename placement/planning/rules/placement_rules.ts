@@ -1,6 +1,6 @@
 import { hostLabelKey } from '../../../src/model/store_labels.js';
-import type { LabelRule, PlacementPolicy } from '../../../src/net/gen/skerry/v1/admin.js';
-import type { Label } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { LabelRule, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
+import type { Label } from '../../../src/gen/skerry/v1/meta.js';
 
 /** A validated placement policy for the replicas of a keyspace or of a single shard. */
 export type PlacementRules = Readonly<PlacementPolicy>;

@@ -70,7 +70,7 @@ function findTransfer(
   let best: OperatorPlan | null = null;
   let smallestMiss = Infinity;
   let compared = 0;
-  for (const shardId of cursors.through(`transfer ${from}`, view.leaders.ledBy(from))) {
+  for (const shardId of cursors.iterate(`transfer ${from}`, view.leaders.ledBy(from))) {
     if (plannedShardIds.has(shardId)) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || transferBlocker(context, shard) !== null) continue;

@@ -1,5 +1,5 @@
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage, voterHolders, holders } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
 import { isOnSeparateHost } from '../isolation.js';
@@ -125,7 +125,7 @@ function findMove(
 ): OperatorPlan | null {
   const { view, cursors } = context;
   const from = source.store.storeId;
-  for (const shardId of cursors.through(`move ${shardClass.name} ${from}`, view.state.shards.idsOn(from))) {
+  for (const shardId of cursors.iterate(`move ${shardClass.name} ${from}`, view.state.shards.idsOn(from))) {
     if (plannedShardIds.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== shardClass.leaders)
       continue;
     if (view.isHot(shardId) !== shardClass.hot) continue;

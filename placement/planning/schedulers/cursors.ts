@@ -42,7 +42,7 @@ export class SchedulerCursors {
     return this.#left <= 0;
   }
 
-  /** Counts a candidate that through() did not yield. Returns false if the budget is used up. */
+  /** Counts a candidate that iterate() did not yield. Returns false if the budget is used up. */
   spend(): boolean {
     return this.#left-- > 0;
   }
@@ -64,7 +64,7 @@ export class SchedulerCursors {
    * Iterates over the set from where the last round with this name stopped, yielding each member at most
    * once.
    */
-  *through(name: string, set: ReadonlySet<number>): IterableIterator<number> {
+  *iterate(name: string, set: ReadonlySet<number>): IterableIterator<number> {
     let cursor = this.#iterators.get(name);
     if (cursor?.of !== set) this.#iterators.set(name, (cursor = { of: set, at: set.values() }));
     for (let seen = set.size; seen > 0 && this.#left > 0; seen--) {

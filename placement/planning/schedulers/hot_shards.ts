@@ -1,4 +1,4 @@
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { hotGainShareMin, overloadPatienceMs } from '../../limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
@@ -35,7 +35,7 @@ export function hotShards(context: PlanningContext): OperatorPlan[] {
       if (source.work <= workLevels.high || cursors.isExhausted) break;
       if (stuck.has(source)) continue;
       const { storeId } = source.store;
-      const shards = [...cursors.through(`hot ${storeId}`, view.busyShardsOn(storeId))]
+      const shards = [...cursors.iterate(`hot ${storeId}`, view.busyShardsOn(storeId))]
         .flatMap((shardId) => (plannedShardIds.has(shardId) ? [] : (view.state.shards.get(shardId) ?? [])))
         .sort((a, b) => a.shardId - b.shardId);
       const plan = findTransfer(context, source, shards) ?? relieve(context, source, shards, stores);

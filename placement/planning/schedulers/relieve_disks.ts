@@ -1,4 +1,4 @@
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
@@ -28,7 +28,7 @@ function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>
   if (targets.length === 0) return null;
   for (const source of sources) {
     const from = source.store.storeId;
-    for (const shardId of cursors.through(`relieve ${from}`, view.state.shards.idsOn(from))) {
+    for (const shardId of cursors.iterate(`relieve ${from}`, view.state.shards.idsOn(from))) {
       const shard = view.state.shards.get(shardId);
       if (shard === undefined || plannedShardIds.has(shardId) || !isMovable(context, shard, from)) continue;
       const plan = planMove(context, shard, source, targets);

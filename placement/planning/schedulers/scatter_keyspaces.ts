@@ -1,5 +1,5 @@
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { scatterPairsPerRoundMax, scatterTolerance } from '../../limits.js';
@@ -71,7 +71,7 @@ function findMove(
   const swaps = maySwap(context, keyspaceId, source, target);
   const from = source.store.storeId;
   let costly: ShardRecord | null = null;
-  for (const shardId of cursors.through(`scatter ${keyspaceId} ${from}`, view.state.shards.idsOn(from))) {
+  for (const shardId of cursors.iterate(`scatter ${keyspaceId} ${from}`, view.state.shards.idsOn(from))) {
     const shard = view.state.shards.get(shardId);
     if (shard?.keyspaceId !== keyspaceId || replicaOn(shard, from)?.role !== ReplicaRole.VOTER) continue;
     if (!swaps && !staysEven(view, shardId, source, target, targetScore)) continue;

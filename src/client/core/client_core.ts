@@ -1,7 +1,7 @@
 import { encodeKey, type KeySpan } from '../../model/encoded_key.js';
 import { type Runtime, sleep, type TimerHandle, within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { Keyspace, Label, ShardRoute } from '../../net/gen/skerry/v1/meta.js';
+import type { Keyspace, Label, ShardRoute } from '../../gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from '../errors.js';
 import { backoffMs } from '../../base/backoff.js';
 import { readyWaitMs, retryDelays, timeoutMsDefault } from '../limits.js';
@@ -9,7 +9,7 @@ import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
 import type { Lane, Operation } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
 import type { TransactionPort } from './transactions/steps.js';
-import type { TransactionId } from '../../net/gen/skerry/v1/kv.js';
+import type { TransactionId } from '../../gen/skerry/v1/kv.js';
 import type { StreamDial } from '../../net/rpc/channel.js';
 import type { OwnStore } from '../../net/rpc/own_store.js';
 import { PlacementClient, type PlacementOptions, type Routes } from './connections/placement_client.js';

@@ -1,5 +1,5 @@
 import { type Runtime, sleep } from '../../base/runtime.js';
-import { type Keyspace, KeyspaceState } from '../../net/gen/skerry/v1/meta.js';
+import { type Keyspace, KeyspaceState } from '../../gen/skerry/v1/meta.js';
 import { SkerryError, type SkerryErrorCode } from '../errors.js';
 import { keyspaceCheckMs } from '../limits.js';
 

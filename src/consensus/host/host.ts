@@ -1,10 +1,10 @@
 import type { EngineBatch } from '../../storage/engine.js';
-import type { ConfChange } from '../raft/confchange/conf_change.js';
-import type { ConfState, LogEntry, Message, SnapshotMeta } from '../raft/message.js';
-import type { PeerStatus, RaftStatus } from '../raft/status.js';
+import type { ConfChange } from '../../raft/confchange/conf_change.js';
+import type { ConfState, LogEntry, Message, SnapshotMeta } from '../../raft/message.js';
+import type { PeerStatus, RaftStatus } from '../../raft/status.js';
 import type { SnapshotHeadInfo } from '../../net/transport/transport.js';
 import type { Command, EntryStamp } from '../../net/wire/entry_codec.js';
-import type { ClockSample } from '../../net/gen/skerry/v1/raft.js';
+import type { ClockSample } from '../../gen/skerry/v1/raft.js';
 
 export interface GroupSpec<Result = unknown> {
   readonly groupId: number;

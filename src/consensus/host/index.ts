@@ -1,7 +1,7 @@
 /**
  * Runs many Raft groups on one event loop.
  *
- * A host runs one replica (a Peer) of each of its groups. Each group's core (src/consensus/raft) is a pure
+ * A host runs one replica (a Peer) of each of its groups. Each group's core (src/raft) is a pure
  * state machine that consumes messages and returns work to do. The host does that work for all groups
  * together in a turn, which is one pass of its loop. Shared costs such as syncs and network writes are
  * therefore paid once per turn, not once per group (docs/internals/design.md, "Many groups"; INV-60).

@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.js';
 import type { DiskSpaceLevel } from '../../base/disk.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
-import { MsgType, type Message } from '../raft/message.js';
+import { MsgType, type Message } from '../../raft/message.js';
 import { noCounts, type Group, type GroupSpec, type MultiRaftStats } from './host.js';
 import { Budget, isRunning, type HostContext, type MultiRaftConfig } from './host_context.js';
 import { EarlyCampaigns } from './liveness/early_campaigns.js';

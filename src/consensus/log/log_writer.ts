@@ -3,7 +3,7 @@ import { assert, must } from '../../base/assert.js';
 import { BucketCounts } from '../../base/bucket_counts.js';
 import type { Runtime } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
-import { emptyBuffer } from '../raft/message.js';
+import { emptyBuffer } from '../../raft/message.js';
 import { varintSize } from '../../net/wire/writer.js';
 import {
   LogFrameKind,

@@ -2,7 +2,7 @@ import { assert, must, unreachable } from '../../base/assert.js';
 import type { Disk } from '../../base/disk.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { LogEntry, HardState } from '../raft/message.js';
+import type { LogEntry, HardState } from '../../raft/message.js';
 import { frameOverheadBytes } from './format.js';
 import {
   cacheBytesMaxDefault,

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { continueCrc32 } from './crc32.js';
-import type { LogEntry, EntryType, HardState } from '../raft/message.js';
+import type { LogEntry, EntryType, HardState } from '../../raft/message.js';
 import type { LogBuffer } from './segments/log_buffer.js';
 
 /**

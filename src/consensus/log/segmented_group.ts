@@ -1,6 +1,6 @@
 import { assert, must } from '../../base/assert.js';
-import type { LogEntry, HardState } from '../raft/message.js';
-import type { EntriesUnavailable } from '../raft/storage.js';
+import type { LogEntry, HardState } from '../../raft/message.js';
+import type { EntriesUnavailable } from '../../raft/storage.js';
 import { arenaBytesMax, loadedBytesMax, loadEntriesMax, readBytesMax, readGapBytesMax } from './limits.js';
 import { RaftLogError } from './log_error.js';
 import { checkEntry, copyEntry, entryHeaderBytes } from './record_codec.js';

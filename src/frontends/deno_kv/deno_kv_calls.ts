@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { BufferMeter } from '../../client/core/raw_types.js';
-import * as wire from '../../net/gen/skerry/deno/v1/kv_connect.js';
+import * as wire from '../../gen/skerry/deno/v1/kv_connect.js';
 import type { AccessNeed } from '../shared/index.js';
 import { atomicWrite, type DenoWrite } from './data/atomic_write.js';
 import { denoMessagesPrefix } from '../../net/wire/frontend_rows.js';

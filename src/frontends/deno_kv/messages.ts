@@ -1,5 +1,5 @@
 import { codecs, type KeyEntry } from '../../client/index.js';
-import * as wire from '../../net/gen/skerry/deno/v1/kv_connect.js';
+import * as wire from '../../gen/skerry/deno/v1/kv_connect.js';
 import type { DenoWrite } from './data/atomic_write.js';
 import type { DenoMutation, SumBounds } from './data/mutations.js';
 import { singleKeyRange, type ReadRange } from './data/snapshot_read.js';

@@ -5,7 +5,7 @@ import { invalidArgument, SkerryError } from '../../client/errors.js';
 import type { Scope } from '../../client/kv/entry.js';
 import { visibilityTimeoutMsDefault } from '../../client/recipes/queue/limits.js';
 import type { ConsumeOptions, Delivery } from '../../client/recipes/queue/types.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { GatewayCall } from './gateway_call.js';
 import { backoffStepsMax, streamOpenMs } from './limits.js';
 import { openQueue, type StoredPayload } from './queues.js';

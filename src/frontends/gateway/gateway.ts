@@ -4,7 +4,7 @@ import { type handleUnaryCall, Metadata } from '@grpc/grpc-js';
 import { within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError } from '../../client/errors.js';
-import { type GatewayServer, GatewayService } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import { type GatewayServer, GatewayService } from '../../gen/skerry/gateway/v1/gateway.js';
 import { gatewayRequestBounds } from '../../net/transport/limits.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';

@@ -13,7 +13,7 @@ import {
   type ResolveTransactionResponse,
   WriteRequest,
   WriteResponse,
-} from '../../net/gen/skerry/gateway/v1/gateway.js';
+} from '../../gen/skerry/gateway/v1/gateway.js';
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';

@@ -1,6 +1,6 @@
 import type { UserKeyRange } from '../../client/core/arguments.js';
 import { invalidArgument, type SkerryError } from '../../client/errors.js';
-import { type Entry, KeyRange } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import { type Entry, KeyRange } from '../../gen/skerry/gateway/v1/gateway.js';
 import { lockTag } from '../../net/wire/client_rows.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';

@@ -2,7 +2,7 @@ import { validateKey, validateRevision } from '../../client/core/arguments.js';
 import { invalidArgument } from '../../client/errors.js';
 import { leaseEntriesMax, leaseHeldShare } from '../../client/limits.js';
 import { releaseEntry, renewEntry, validateTtl } from '../../client/recipes/locks/lease.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { Check } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { isReserved, reservedKeyError } from './key_selection.js';

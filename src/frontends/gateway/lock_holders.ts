@@ -1,6 +1,6 @@
 import type { Scope } from '../../client/kv/entry.js';
 import { type LockRecord, lockRecords } from '../../client/recipes/locks/lock.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { streamOpenMs } from './limits.js';

@@ -4,7 +4,7 @@ import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { revisionNumber, type Scope } from '../../client/kv/entry.js';
 import { timeoutMsMax } from '../../client/limits.js';
 import { type Lock, resumeLock, takeLock } from '../../client/recipes/locks/lock.js';
-import type { AcquireLock, LockRequest, LockResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type { AcquireLock, LockRequest, LockResponse } from '../../gen/skerry/gateway/v1/gateway.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { lockValueBytesMax, regularConfirmations, renewalWaitMsMax, renewalWaitShare, streamOpenMs } from './limits.js';

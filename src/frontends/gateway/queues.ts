@@ -5,7 +5,7 @@ import type { Key } from '../../client/kv/key_codec.js';
 import { ValueCodec } from '../../client/kv/value_codec.js';
 import { Queue } from '../../client/recipes/queue/queue.js';
 import { newMessageId, type QueueMutation } from '../../client/recipes/queue/queue_layout.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { GatewayCall } from './gateway_call.js';
 import { enqueueOnce } from './idempotency.js';

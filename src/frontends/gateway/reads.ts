@@ -9,8 +9,8 @@ import {
 import type { RawTransaction } from '../../client/core/transactions/raw_transaction.js';
 import { invalidArgument } from '../../client/errors.js';
 import { decodeCursor } from '../../client/kv/list.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
-import { Consistency } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
+import { Consistency } from '../../gen/skerry/gateway/v1/gateway.js';
 import { lockTag } from '../../net/wire/client_rows.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { type DecodedRow, decodeRow } from '../../net/wire/row_codec.js';

@@ -7,7 +7,7 @@ import type { Scope } from '../../client/kv/entry.js';
 import { lockNotHeldError } from '../../client/kv/transaction.js';
 import { timeoutMsDefault, transactionKeysMax } from '../../client/limits.js';
 import { toMapKey } from '../../model/encoded_key.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { isOutcomeUnknown } from './call_status.js';
 import type { GatewayCall } from './gateway_call.js';
 import { recordCommit, transactionRecordKey } from './idempotency.js';

@@ -4,7 +4,7 @@ import { checkTransactionSize } from '../../client/core/transactions/write_buffe
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { type Key, KeyCodec } from '../../client/kv/key_codec.js';
 import { toMapKey } from '../../model/encoded_key.js';
-import type { HeldLock, Mutation, WriteRequest, WriteResponse } from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type { HeldLock, Mutation, WriteRequest, WriteResponse } from '../../gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { Check } from '../../net/wire/kv_codec.js';
 import { isReserved, reservedKeyError } from './key_selection.js';

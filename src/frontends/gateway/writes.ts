@@ -2,7 +2,7 @@ import { must } from '../../base/assert.js';
 import { unboundedError } from '../../client/core/arguments.js';
 import { codecs } from '../../client/kv/codecs.js';
 import { toMapKey } from '../../model/encoded_key.js';
-import type * as wire from '../../net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { GatewayCall } from './gateway_call.js';
 import { writeOnce } from './idempotency.js';
 import { selectRange } from './key_selection.js';

@@ -1,5 +1,5 @@
 import { placementMembersMax } from '../../base/limits.js';
-import type { MemberList } from '../gen/skerry/v1/members.js';
+import type { MemberList } from '../../gen/skerry/v1/members.js';
 
 /** The gRPC metadata key with the newest generation of the placement group that a client knows (INV-58). */
 export const generationKey = 'skerry-generation';
@@ -66,7 +66,7 @@ export class MemberRotation {
   }
 
   /** Advances past a member whose call failed. If several calls fail on it, only the first one advances. */
-  leave(address: string): void {
+  advancePast(address: string): void {
     if (address !== this.current) return;
     if (this.#leader !== '') this.#leader = '';
     else this.#index++;

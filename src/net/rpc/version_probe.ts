@@ -1,5 +1,5 @@
 import { type ClusterVersion, initialClusterVersion } from '../../model/cluster_version.js';
-import { MembersMeetRequest, MembersService } from '../gen/skerry/v1/members.js';
+import { MembersMeetRequest, MembersService } from '../../gen/skerry/v1/members.js';
 import { type RpcChannel, RpcError } from './channel.js';
 
 /**

@@ -1,5 +1,5 @@
 import { type RaftTiming, timingConflict } from '../../model/raft_timing.js';
-import type { Lineage } from '../gen/skerry/v1/meta.js';
+import type { Lineage } from '../../gen/skerry/v1/meta.js';
 import type { Hello } from '../wire/raft_codec.js';
 
 /** Incremented when frames change in a way that an older version would misread. */

@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-import type { Message } from '../../consensus/raft/message.js';
+import type { Message } from '../../raft/message.js';
 import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_codec.js';
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream } from './frames/frame_stream.js';

@@ -1,4 +1,4 @@
-import { CopyOp as CopyOpMessage, CopyPage as CopyPageMessage } from '../gen/skerry/v1/kv.js';
+import { CopyOp as CopyOpMessage, CopyPage as CopyPageMessage } from '../../gen/skerry/v1/kv.js';
 import { decodeUnbounded, encodeGenerated, asBuffer } from './generated_messages.js';
 import { bytesFieldSize, Writer } from './writer.js';
 

@@ -1,4 +1,4 @@
-import { Enqueue } from '../gen/skerry/deno/v1/kv_connect.js';
+import { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 
 /*
  * The rows of the Redis and Deno KV frontends that a store must recognize, because it admits them at a quota

@@ -1,4 +1,4 @@
-import type { ClockSample } from '../gen/skerry/v1/raft.js';
+import type { ClockSample } from '../../gen/skerry/v1/raft.js';
 import { emptyBytes, type Reader } from './reader.js';
 import {
   bytesFieldSize,

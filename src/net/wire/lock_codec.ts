@@ -1,4 +1,10 @@
-import { type CommitRecord, KeyLocks, type Lock, type PreparedWrite, type TransactionId } from '../gen/skerry/v1/kv.js';
+import {
+  type CommitRecord,
+  KeyLocks,
+  type Lock,
+  type PreparedWrite,
+  type TransactionId,
+} from '../../gen/skerry/v1/kv.js';
 import { bytesFieldSize, numberFieldSize, Writer } from './writer.js';
 
 /**

@@ -1,4 +1,4 @@
-import { GoneReplica, Hello as HelloMessage } from '../gen/skerry/v1/raft.js';
+import { GoneReplica, Hello as HelloMessage } from '../../gen/skerry/v1/raft.js';
 import { encodeHeartbeatBatch, readHeartbeatBatch, type HeartbeatBatch } from './heartbeat_codec.js';
 import { raftMessageSize, readRaftMessage, writeRaftMessage, type GroupMessage } from './raft_message_codec.js';
 import { decodeGenerated, encodeGenerated } from './generated_messages.js';

@@ -1,7 +1,7 @@
-import { EntryType, MsgType, emptyBuffer, isLocal, newMessage } from '../../consensus/raft/message.js';
-import { emptyConfState } from '../../consensus/raft/confchange/conf_state.js';
-import { SnapshotMeta as SnapshotMetaMessage } from '../gen/skerry/v1/raft.js';
-import type { LogEntry, Message, SnapshotMeta } from '../../consensus/raft/message.js';
+import { EntryType, MsgType, emptyBuffer, isLocal, newMessage } from '../../raft/message.js';
+import { emptyConfState } from '../../raft/confchange/conf_state.js';
+import { SnapshotMeta as SnapshotMetaMessage } from '../../gen/skerry/v1/raft.js';
+import type { LogEntry, Message, SnapshotMeta } from '../../raft/message.js';
 import { assert } from '../../base/assert.js';
 import { appendCompact } from '../../base/short_list.js';
 import { decodeGenerated, encodeGenerated } from './generated_messages.js';

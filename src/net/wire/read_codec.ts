@@ -1,4 +1,4 @@
-import { Error as SkerryErrorMessage } from '../gen/skerry/v1/error.js';
+import { Error as SkerryErrorMessage } from '../../gen/skerry/v1/error.js';
 import { decodeUnbounded, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';

@@ -1,5 +1,5 @@
-import { newMessage, MsgType, type Message } from '../../consensus/raft/message.js';
-import { Hello as HelloMessage, SnapshotAck, SnapshotEnd } from '../gen/skerry/v1/raft.js';
+import { newMessage, MsgType, type Message } from '../../raft/message.js';
+import { Hello as HelloMessage, SnapshotAck, SnapshotEnd } from '../../gen/skerry/v1/raft.js';
 import type { Hello } from './raft_codec.js';
 import { raftMessageSize, readRaftMessage, writeRaftMessage } from './raft_message_codec.js';
 import { decodeGenerated, encodeGenerated } from './generated_messages.js';

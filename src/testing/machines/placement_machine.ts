@@ -1,11 +1,11 @@
 import { silentLogger } from '../../base/logger.js';
-import { AccessService } from '../../net/gen/skerry/v1/access.js';
-import { AdminService } from '../../net/gen/skerry/v1/admin.js';
-import { DashboardService } from '../../net/gen/skerry/v1/dashboard.js';
-import { type MemberAddress, MembersService } from '../../net/gen/skerry/v1/members.js';
-import { MetadataService } from '../../net/gen/skerry/v1/metadata.js';
-import { PlacementService } from '../../net/gen/skerry/v1/placement.js';
-import { RecoverService } from '../../net/gen/skerry/v1/recover.js';
+import { AccessService } from '../../gen/skerry/v1/access.js';
+import { AdminService } from '../../gen/skerry/v1/admin.js';
+import { DashboardService } from '../../gen/skerry/v1/dashboard.js';
+import { type MemberAddress, MembersService } from '../../gen/skerry/v1/members.js';
+import { MetadataService } from '../../gen/skerry/v1/metadata.js';
+import { PlacementService } from '../../gen/skerry/v1/placement.js';
+import { RecoverService } from '../../gen/skerry/v1/recover.js';
 import type { RaftLog } from '../../consensus/log/raft_log.js';
 import { MemberDirectories } from '../../../placement/group/member_directories.js';
 import { findCluster } from '../../../placement/group/join_cluster.js';

@@ -1,8 +1,8 @@
 import { type Runtime, sleep } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError, type AdminClient } from '../../client/index.js';
-import { PlacementPolicy } from '../../net/gen/skerry/v1/admin.js';
-import { Partitioning, type Keyspace } from '../../net/gen/skerry/v1/meta.js';
+import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
+import { Partitioning, type Keyspace } from '../../gen/skerry/v1/meta.js';
 import { RateLimiter } from '../../net/transport/snapshots/rate_limiter.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';

@@ -3,7 +3,7 @@ import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type CreateKeyspaceOptions, SkerryError } from '../../client/index.js';
-import { PlacementPolicy } from '../../net/gen/skerry/v1/admin.js';
+import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { readChunk } from './chunk.js';

@@ -4,7 +4,7 @@ import { forEachBounded } from '../../client/core/bounded.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { ClientMutation } from '../../client/index.js';
 import { isLock } from '../../client/recipes/locks/is_lock.js';
-import { Partitioning } from '../../net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../gen/skerry/v1/meta.js';
 import { decodeRow, readRevision } from '../../net/wire/row_codec.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { changeOverheadBytes, decodeChange, decodeRangeDeletion, type SavedChange } from './change_set.js';

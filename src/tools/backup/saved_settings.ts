@@ -3,7 +3,7 @@ import { versionHoldKey } from '../../model/cluster_version.js';
 import { mirrorReportPrefix } from '../../model/mirror_report.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { type AdminClient, type MetaClient, SkerryError } from '../../client/index.js';
-import { AccessRules, type Grant } from '../../net/gen/skerry/v1/access.js';
+import { AccessRules, type Grant } from '../../gen/skerry/v1/access.js';
 import { packChunk, type SavedEntry } from './chunk.js';
 import type { SavedAccess } from './manifest.js';
 

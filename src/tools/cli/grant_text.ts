@@ -1,5 +1,5 @@
-import { Permission, type Grant } from '../../net/gen/skerry/v1/access.js';
-import type { Keyspace } from '../../net/gen/skerry/v1/meta.js';
+import { Permission, type Grant } from '../../gen/skerry/v1/access.js';
+import type { Keyspace } from '../../gen/skerry/v1/meta.js';
 import { formatKey, isTupleText } from '../../model/text_form/keys.js';
 import { KeyCodec, type KeyPart } from '../../client/kv/key_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';

@@ -2,7 +2,7 @@ import { type Document, isNode, isSeq, LineCounter, parseDocument } from 'yaml';
 import { z } from 'zod';
 import { describeSchemaIssue } from '../../base/config/config_schema.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { LabelRule, PlacementPolicy, StoreSelectors } from '../../net/gen/skerry/v1/admin.js';
+import type { LabelRule, PlacementPolicy, StoreSelectors } from '../../gen/skerry/v1/admin.js';
 import { describeYamlError, findGarbledText } from '../../base/config/yaml_text.js';
 
 /**

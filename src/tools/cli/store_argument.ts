@@ -1,6 +1,6 @@
 import type { AdminClient } from '../../client/index.js';
 import { hostLabelKey } from '../../model/store_labels.js';
-import { StoreState } from '../../net/gen/skerry/v1/meta.js';
+import { StoreState } from '../../gen/skerry/v1/meta.js';
 import { wholeNumber } from './command_context.js';
 import { CommandError, exitCodes } from './command_errors.js';
 

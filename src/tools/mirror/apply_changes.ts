@@ -2,7 +2,7 @@ import { mutationBytes } from '../../client/core/mutations.js';
 import type { LogBatch, LoggedChange } from '../../client/index.js';
 import { transactionBytesMax, transactionKeysMax } from '../../client/limits.js';
 import { inRange, type KeySpan, tokenBytes, toMapKey } from '../../model/encoded_key.js';
-import { type MirrorLineage, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorLineage, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import { decodeRow, mayExpire } from '../../net/wire/row_codec.js';

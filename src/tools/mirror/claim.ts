@@ -5,7 +5,7 @@ import { firstShard, type MirrorState } from '../../client/core/history/mirror_a
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { mutationBytes } from '../../client/core/mutations.js';
 import { fencedReason } from '../../model/mirror_state.js';
-import { type MirrorClaim, MirrorRecord } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorClaim, MirrorRecord } from '../../gen/skerry/v1/mirror.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import { batchBytesMax, batchKeysMax, copyWritesMax, heartbeatMs, requestTimeoutMs, writeTimeoutMs } from './limits.js';
 

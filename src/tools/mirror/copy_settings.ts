@@ -1,7 +1,7 @@
 import { adminRole, hasExpired } from '../../access/authenticator.js';
 import { type AdminClient, SkerryError } from '../../client/index.js';
-import { type AccessChange, type AccessRules, type Grant, Permission } from '../../net/gen/skerry/v1/access.js';
-import type { Keyspace } from '../../net/gen/skerry/v1/meta.js';
+import { type AccessChange, type AccessRules, type Grant, Permission } from '../../gen/skerry/v1/access.js';
+import type { Keyspace } from '../../gen/skerry/v1/meta.js';
 import { atSource } from './source.js';
 
 /**

@@ -1,8 +1,8 @@
 import { noKey, wholeKeyspace } from '../../client/core/history/history_calls.js';
 import type { ReadSnapshot } from '../../client/core/history/read_snapshot.js';
 import { keyAfter } from '../../model/encoded_key.js';
-import type { SnapshotRow } from '../../net/gen/skerry/v1/history.js';
-import { MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import type { SnapshotRow } from '../../gen/skerry/v1/history.js';
+import { MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { applyChanges, hideStandby, revealStandby, toMutation } from './apply_changes.js';
 import type { KeyspaceClaim } from './claim.js';

@@ -7,7 +7,7 @@ import {
   type MirrorLineage,
   type MirrorRecord,
   MirrorRole,
-} from '../../net/gen/skerry/v1/mirror.js';
+} from '../../gen/skerry/v1/mirror.js';
 import { lineageCheckBytes, lineageMarkSpacing } from './limits.js';
 import { changeBytes } from './read_ahead.js';
 

@@ -5,7 +5,7 @@ import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { compareClaims, compareRecords, describePeer, fencedReason, isStandby } from '../../model/mirror_state.js';
-import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { LogHold } from '../backup/change_log.js';
 import { isDropped } from '../backup/copy_keyspace.js';
 import { pause } from '../backup/pause.js';

@@ -2,7 +2,7 @@ import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/index.js';
 import { describePeer, incompleteReason, isStandby } from '../../model/mirror_state.js';
-import { type LineageFork, type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type LineageFork, type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import { readFork } from './lineage.js';
 import type { MirrorSource } from './source.js';

@@ -2,7 +2,7 @@ import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { describePeer, fencedReason, isStandby, isWritable } from '../../model/mirror_state.js';
-import { type MirrorPeer, MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorPeer, MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { promotionAttemptsMax, revisionMarginMs, switchoverRoundMs, switchoverRoundsMax } from './limits.js';

@@ -1,6 +1,6 @@
 import { SkerryError } from '../../client/index.js';
 import { type MirrorReport, mirrorReportPrefix } from '../../model/mirror_report.js';
-import { type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 
 /** Reports the progress of a standby to its cluster, for the metrics and health checks. */

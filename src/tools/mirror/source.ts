@@ -3,7 +3,7 @@ import { firstShard, type MirrorState } from '../../client/core/history/mirror_a
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type LogBatch, SkerryError } from '../../client/index.js';
 import { isWritable } from '../../model/mirror_state.js';
-import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { cutsMax, requestTimeoutMs, revisionLeadMsMax } from './limits.js';
 import type { SourceLog } from './lineage.js';
 import { readAhead } from './read_ahead.js';

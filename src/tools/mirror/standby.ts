@@ -2,7 +2,7 @@ import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/index.js';
 import { isStandby } from '../../model/mirror_state.js';
-import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 import { isDropped } from '../backup/copy_keyspace.js';

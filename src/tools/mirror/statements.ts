@@ -1,6 +1,6 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import { describePeer, isStandby } from '../../model/mirror_state.js';
-import { type MirrorRecord, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { readFork } from './lineage.js';
 import { describeFork, formatTime } from './pair_checks.js';
 import type { Promotion } from './promote.js';

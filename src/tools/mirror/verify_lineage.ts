@@ -1,5 +1,5 @@
 import { SkerryError } from '../../client/index.js';
-import { type MirrorLineage, MirrorRole } from '../../net/gen/skerry/v1/mirror.js';
+import { type MirrorLineage, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import type { KeyspaceClaim } from './claim.js';
 import { lineageChecksMax } from './limits.js';
 import { findFork, markFork, startLineage } from './lineage.js';

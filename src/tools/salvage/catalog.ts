@@ -5,8 +5,8 @@ import { restoreRow } from '../../../placement/state/rows.js';
 import { StoredCatalog } from '../../../store/placement/stored_catalog.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { PlacementPolicy } from '../../net/gen/skerry/v1/admin.js';
-import type { Partitioning, Shard } from '../../net/gen/skerry/v1/meta.js';
+import type { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
+import type { Partitioning, Shard } from '../../gen/skerry/v1/meta.js';
 import { getGeneration, type PlacementCopy } from './stopped_placement.js';
 import type { StoppedStore } from './stopped_store.js';
 

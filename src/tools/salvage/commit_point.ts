@@ -1,4 +1,4 @@
-import type { ConfState } from '../../consensus/raft/message.js';
+import type { ConfState } from '../../raft/message.js';
 import type { ReplicaLog } from './stopped_log.js';
 
 /**

@@ -7,7 +7,7 @@ import type { Engine } from '../../storage/engine.js';
 import { sessionRange } from '../../storage/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../../consensus/host/host.js';
 import { openStagedSnapshot } from '../../consensus/host/snapshots/staging.js';
-import type { LogEntry } from '../../consensus/raft/message.js';
+import type { LogEntry } from '../../raft/message.js';
 import { formatVersion, segmentSeed } from '../../consensus/log/format.js';
 import { NodeDisk, openReadOnly } from '../../consensus/log/node_disk.js';
 import { type Command, decodeEntryPayload, decodeEntryStamp, type EntryStamp } from '../../net/wire/entry_codec.js';

@@ -1,7 +1,7 @@
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
-import { type Lock, type Settlement, type TransactionId, TransactionStep } from '../../net/gen/skerry/v1/kv.js';
-import { EntryType } from '../../consensus/raft/message.js';
+import { type Lock, type Settlement, type TransactionId, TransactionStep } from '../../gen/skerry/v1/kv.js';
+import { EntryType } from '../../raft/message.js';
 import { noStamp } from '../../net/wire/entry_codec.js';
 import { encodeWriteCommand } from '../../net/wire/kv_codec.js';
 import { emptyBytes } from '../../net/wire/reader.js';

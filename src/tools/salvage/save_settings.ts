@@ -6,7 +6,7 @@ import { writeChunk } from '../backup/chunk.js';
 import type { Manifest } from '../backup/manifest.js';
 import { saveMetadata } from '../backup/saved_settings.js';
 import { errorMessage } from '../../base/thrown.js';
-import { AccessRules } from '../../net/gen/skerry/v1/access.js';
+import { AccessRules } from '../../gen/skerry/v1/access.js';
 import type { CatalogKeyspace } from './catalog.js';
 import type { StoppedStore } from './stopped_store.js';
 

@@ -5,7 +5,7 @@ import { storagePaths } from '../../../placement/group/member_directory.js';
 import { supportedVersions } from '../../model/cluster_version.js';
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from '../../base/locks/directory_lock.js';
 import { needsMigration } from '../../compat/directories.js';
-import { format1 } from '../../compat/migration.js';
+import { format1 } from './format1/index.js';
 import { type BindingName, bindingNames } from '../../storage/rocksdb/load_binding.js';
 import { currentFormat, type DirectoryFormat } from './directory_format.js';
 import { SalvageError } from './salvage_error.js';

@@ -2,8 +2,8 @@ import { join } from 'node:path';
 import { must } from '../../base/assert.js';
 import { silentLogger } from '../../base/logger.js';
 import { errorMessage } from '../../base/thrown.js';
-import { format1 } from '../../compat/migration.js';
-import type { LogEntry } from '../../consensus/raft/message.js';
+import { format1 } from './format1/index.js';
+import type { LogEntry } from '../../raft/message.js';
 import {
   decodeSegmentHeader,
   headerCopyOffset,

@@ -1,7 +1,7 @@
 import { PlacementStateMachine } from '../../../placement/group/placement_state_machine.js';
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
 import { errorMessage } from '../../base/thrown.js';
-import { type ConfState, EntryType } from '../../consensus/raft/message.js';
+import { type ConfState, EntryType } from '../../raft/message.js';
 import { findCommitPoint } from './commit_point.js';
 import { closeEngineCopy, openEngineCopy } from './engine_copy.js';
 import { SalvageError } from './salvage_error.js';

@@ -1,7 +1,7 @@
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient, CreateKeyspaceOptions } from '../../../src/client/index.js';
 import { connect, type Kv, SkerryError } from '../../../src/client/index.js';
-import { Permission, type Grant } from '../../../src/net/gen/skerry/v1/access.js';
+import { Permission, type Grant } from '../../../src/gen/skerry/v1/access.js';
 import { SimWorld } from '../../client/support/sim_world.js';
 import { keyspaceName } from '../../sim/workload.js';
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Fault } from '../support/mock_servers.js';
 import { failure } from '../support/mock_servers.js';
 import { setUp } from '../support/set_up.js';

@@ -3,7 +3,7 @@ import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { computeHashToken } from '../../../src/model/slot.js';
 import { SkerryClient } from '../../../src/client/index.js';
 import { batchOpsMax } from '../../../src/client/limits.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { clusterId, MockServers, type Fault } from '../support/mock_servers.js';
 import { errorOf, setUp } from '../support/set_up.js';
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { assertMatch } from '../../support/assertions.js';
 import type { MockServers } from '../support/mock_servers.js';
 import { errorOf, setUp } from '../support/set_up.js';

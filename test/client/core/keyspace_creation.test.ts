@@ -5,8 +5,8 @@ import { SkerryError } from '../../../src/client/errors.js';
 import { keyspaceCheckMs } from '../../../src/client/limits.js';
 import type { Runtime } from '../../../src/base/runtime.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
-import type { Keyspace } from '../../../src/net/gen/skerry/v1/meta.js';
-import { KeyspaceState, Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Keyspace } from '../../../src/gen/skerry/v1/meta.js';
+import { KeyspaceState, Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { assertRejects } from '../../support/assertions.js';
 
 const shape: KeyspaceShape = { name: 'k', partitioning: Partitioning.HASH, replicaCount: 3, shards: 4, wait: true };

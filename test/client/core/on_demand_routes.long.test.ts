@@ -4,7 +4,7 @@ import { wholeKeyspace } from '../../../src/client/core/history/history_calls.js
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { connect, type ConnectOptions } from '../../../src/client/index.js';
 import { serverIsBusy } from '../../../src/model/wire_errors.js';
-import { ListRoutesRequest, PlacementService, WatchRoutesResponse } from '../../../src/net/gen/skerry/v1/placement.js';
+import { ListRoutesRequest, PlacementService, WatchRoutesResponse } from '../../../src/gen/skerry/v1/placement.js';
 import type { RpcChannel } from '../../../src/net/rpc/channel.js';
 import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';

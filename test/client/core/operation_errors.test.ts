@@ -1,7 +1,7 @@
 import t from 'tap';
 import { WriteOperation } from '../../../src/client/core/router/operation.js';
 import { finalError } from '../../../src/client/core/router/operation_errors.js';
-import type { Error as ErrorReply } from '../../../src/net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../src/gen/skerry/v1/error.js';
 
 const invalid = (reason: string): ErrorReply => ({
   message: reason,

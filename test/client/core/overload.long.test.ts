@@ -14,7 +14,7 @@ import { noKeys, WriteOperation } from '../../../src/client/core/router/operatio
 import { Router } from '../../../src/client/core/router/router.js';
 import { must } from '../../../src/base/assert.js';
 import { serverIsBusy } from '../../../src/model/wire_errors.js';
-import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
 import { encodeErrorResult, encodeWriteResult, ResultKind } from '../../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../../support/assertions.js';
 

@@ -2,7 +2,7 @@ import type { ServerUnaryCall, sendUnaryData } from '@grpc/grpc-js';
 import { Server, ServerCredentials, status } from '@grpc/grpc-js';
 import type { Test } from 'tap';
 import t from 'tap';
-import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
+import { MemberList } from '../../../src/gen/skerry/v1/members.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { sleep, type Runtime } from '../../../src/base/runtime.js';
 import {
@@ -13,9 +13,9 @@ import {
 import { PlacementClient } from '../../../src/client/core/connections/placement_client.js';
 import { PlacementMembers } from '../../../src/client/core/connections/placement_members.js';
 import { SkerryClient } from '../../../src/client/index.js';
-import type { AllocateIdsRequest, AllocateIdsResponse } from '../../../src/net/gen/skerry/v1/placement.js';
-import { GetClusterInfoResponse, PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
-import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { AllocateIdsRequest, AllocateIdsResponse } from '../../../src/gen/skerry/v1/placement.js';
+import { GetClusterInfoResponse, PlacementService } from '../../../src/gen/skerry/v1/placement.js';
+import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import { MockServers, failure } from '../support/mock_servers.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { errorOf } from '../support/set_up.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { classifyFailure, retryTable, toSkerryError } from '../../../src/client/core/router/retry_table.js';
-import { Error as ErrorReply } from '../../../src/net/gen/skerry/v1/error.js';
+import { Error as ErrorReply } from '../../../src/gen/skerry/v1/error.js';
 import { assertMatch } from '../../support/assertions.js';
 
 t.test('every typed error of the protocol has a row in the retry table', async (t) => {

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { SkerryClient } from '../../../src/client/index.js';
 import { inFlightOpsInitial } from '../../../src/client/limits.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { eventually } from '../../cluster/support.js';
 import type { MockServers } from '../support/mock_servers.js';
 import { failure } from '../support/mock_servers.js';

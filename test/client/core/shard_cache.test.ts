@@ -3,8 +3,8 @@ import t from 'tap';
 import { inRange } from '../../../src/model/encoded_key.js';
 import type { CachedShard } from '../../../src/client/core/router/shard_cache.js';
 import { ShardCache } from '../../../src/client/core/router/shard_cache.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 
 const keyspaceId = 3;
 

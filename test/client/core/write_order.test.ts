@@ -15,8 +15,8 @@ import type { SkerryError } from '../../../src/client/errors.js';
 import type { Operation } from '../../../src/client/core/router/operation.js';
 import { WriteOperation } from '../../../src/client/core/router/operation.js';
 import { Router } from '../../../src/client/core/router/router.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
 import type { WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import {
   decodeWriteCommand,

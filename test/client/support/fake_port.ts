@@ -1,8 +1,8 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { status } from '@grpc/grpc-js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
-import type { BatchRequest, BatchResponse, BatchResult } from '../../../src/net/gen/skerry/v1/kv.js';
-import { KvService } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { BatchRequest, BatchResponse, BatchResult } from '../../../src/gen/skerry/v1/kv.js';
+import { KvService } from '../../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer, type GrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import { TcpStream } from '../../../src/net/transport/frames/tcp_stream.js';
 import { clientKeepalive } from '../../../src/net/transport/limits.js';

@@ -3,12 +3,12 @@ import { encodeRowHeader } from '../../../src/net/wire/row_codec.js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { encodeKey, hashSplitKeys, inRange, lastKeyBelow } from '../../../src/model/encoded_key.js';
-import type { Error as ErrorReply } from '../../../src/net/gen/skerry/v1/error.js';
-import type { BatchOp, BatchRequest, BatchResult, WriteCommand } from '../../../src/net/gen/skerry/v1/kv.js';
-import type { Shard, ShardRoute, Store } from '../../../src/net/gen/skerry/v1/meta.js';
-import { KeyspaceState, Partitioning, ReplicaRole, StoreState } from '../../../src/net/gen/skerry/v1/meta.js';
-import type { WatchRoutesRequest, WatchRoutesResponse } from '../../../src/net/gen/skerry/v1/placement.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { Error as ErrorReply } from '../../../src/gen/skerry/v1/error.js';
+import type { BatchOp, BatchRequest, BatchResult, WriteCommand } from '../../../src/gen/skerry/v1/kv.js';
+import type { Shard, ShardRoute, Store } from '../../../src/gen/skerry/v1/meta.js';
+import { KeyspaceState, Partitioning, ReplicaRole, StoreState } from '../../../src/gen/skerry/v1/meta.js';
+import type { WatchRoutesRequest, WatchRoutesResponse } from '../../../src/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { FakePort, type FakeStream } from './fake_port.js';
 
 /** Like a store of release 317fdd80, the fake does not stamp missing keys. */

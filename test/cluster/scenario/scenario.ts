@@ -5,7 +5,7 @@ import { SlowDisk } from '../../../bench/support/faults/slow_disk.js';
 import { must } from '../../../src/base/assert.js';
 import { AdminClient, connect, type Kv, SkerryClient } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
-import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
 import { opTimeoutMaxMs } from '../../../store/limits.js';

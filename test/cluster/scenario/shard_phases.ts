@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient } from '../../../src/client/index.js';
-import type { Operator, ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { Operator, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import {
   changeShard,
   confVerOf,

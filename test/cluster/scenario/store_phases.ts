@@ -5,7 +5,7 @@ import { TlsFiles } from '../../../src/net/tls/tls_files.js';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
-import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { eventually, readKnob, reasonOf, retryUntilDone, shardId, shardsOf, storesOf } from '../support.js';
 import { killPlacementLeader } from './placement_phases.js';
 import {

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { ProposalOutcome } from '../../../src/consensus/host/host.js';
 import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
-import { ConfChangeTransition, ConfChangeType } from '../../../src/consensus/raft/confchange/conf_change.js';
+import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
 import { assertMatch } from '../../support/assertions.js';
 import { Cluster } from './cluster.js';
 import { toyContext } from './toy_state_machine.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { defaultOptions, type MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
-import { ConfChangeTransition, ConfChangeType } from '../../../src/consensus/raft/confchange/conf_change.js';
+import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
 import { toyContext } from './toy_state_machine.js';
 

@@ -1,11 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { ProposalOutcome } from '../../../src/consensus/host/host.js';
-import {
-  ConfChangeTransition,
-  ConfChangeType,
-  type ConfChange,
-} from '../../../src/consensus/raft/confchange/conf_change.js';
+import { ConfChangeTransition, ConfChangeType, type ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import { assertMatch } from '../../support/assertions.js';
 import { Cluster } from './cluster.js';
 import { toyContext } from './toy_state_machine.js';

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { assert } from '../../../src/base/assert.js';
 import type { ProposalOutcome } from '../../../src/consensus/host/host.js';
 import { Peer } from '../../../src/consensus/host/replica/peer.js';
-import { MsgType, newMessage } from '../../../src/consensus/raft/message.js';
+import { MsgType, newMessage } from '../../../src/raft/message.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { Cluster } from './cluster.js';
 

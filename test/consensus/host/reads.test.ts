@@ -2,7 +2,7 @@ import t from 'tap';
 import { noCounts, type ReadFailure } from '../../../src/consensus/host/host.js';
 import { completeOptions } from '../../../src/consensus/host/options.js';
 import { Reads } from '../../../src/consensus/host/replica/reads.js';
-import { readFailedIndex } from '../../../src/consensus/raft/ready.js';
+import { readFailedIndex } from '../../../src/raft/ready.js';
 import { assertMatch } from '../../support/assertions.js';
 import { Cluster } from './cluster.js';
 

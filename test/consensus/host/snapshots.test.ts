@@ -2,7 +2,7 @@ import t from 'tap';
 import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
 import { Cluster } from './cluster.js';
 import { toyContext } from './toy_state_machine.js';
-import { ConfChangeTransition, ConfChangeType } from '../../../src/consensus/raft/confchange/conf_change.js';
+import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
 
 /** Compacts often and keeps little, so that followers need snapshots. */
 const eager: MultiRaftOptionsInput = {

@@ -1,8 +1,8 @@
 import type { Engine } from '../../../src/storage/engine.js';
 import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '../../../src/consensus/host/host.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
-import type { ConfChange } from '../../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfState, SnapshotMeta } from '../../../src/consensus/raft/message.js';
+import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
+import type { ConfState, SnapshotMeta } from '../../../src/raft/message.js';
 
 /** The engine's record of a toy group. */
 export interface ToyRecord {

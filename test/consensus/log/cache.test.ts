@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { LogEntry } from '../../../src/consensus/raft/message.js';
+import type { LogEntry } from '../../../src/raft/message.js';
 import { LogBuffer } from '../../../src/consensus/log/segments/log_buffer.js';
 import { LoadedEntries } from '../../../src/consensus/log/segmented_group.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';

@@ -10,7 +10,7 @@ import {
 import { EntryAccess, planReads, SegmentedGroup } from '../../../src/consensus/log/segmented_group.js';
 import { Segment } from '../../../src/consensus/log/segments/segment.js';
 import { SyncTimes } from '../../../src/consensus/log/log_writer.js';
-import type { LogEntry } from '../../../src/consensus/raft/message.js';
+import type { LogEntry } from '../../../src/raft/message.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertThrows } from '../../support/assertions.js';
 import { append, create, entry, openLog } from './support.js';

@@ -1,5 +1,5 @@
 import { must } from '../../../src/base/assert.js';
-import type { LogEntry, HardState } from '../../../src/consensus/raft/message.js';
+import type { LogEntry, HardState } from '../../../src/raft/message.js';
 import type { LogRecord, RaftLog } from '../../../src/consensus/log/raft_log.js';
 import { readAll } from './support.js';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
-import type { LogEntry } from '../../../src/consensus/raft/message.js';
+import type { LogEntry } from '../../../src/raft/message.js';
 import type { LogRecord, RaftLog } from '../../../src/consensus/log/raft_log.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import type { Model, ModelGroup } from './log_model.js';

@@ -2,7 +2,7 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { must } from '../../../src/base/assert.js';
 import type { Disk } from '../../../src/base/disk.js';
-import type { LogEntry } from '../../../src/consensus/raft/message.js';
+import type { LogEntry } from '../../../src/raft/message.js';
 import { type LogRecord, openRaftLog, type RaftLog } from '../../../src/consensus/log/raft_log.js';
 
 export const directory = '/data/raftlog';

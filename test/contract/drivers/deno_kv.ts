@@ -1,6 +1,6 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, constants } from 'node:http2';
 import { buffer, json, text } from 'node:stream/consumers';
-import * as wire from '../../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import * as wire from '../../../src/gen/skerry/deno/v1/kv_connect.js';
 import { LocalWorker, WorkerError, type WorkerRequest, type WorkerResult } from '../../clients/workers.js';
 import { type DriverTarget, readTls } from './target.js';
 

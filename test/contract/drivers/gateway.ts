@@ -9,7 +9,7 @@ import {
 } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { codecs } from '../../../src/client/index.js';
-import * as wire from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { LocalWorker, WorkerError, type WorkerRequest, type WorkerResult } from '../../clients/workers.js';
 import { bytes, CallFailure, text } from '../../frontends/gateway/support.js';
 import { type DriverTarget, readTls } from './target.js';

@@ -3,8 +3,8 @@ import { Permissions } from '../../../src/access/permissions.js';
 import { hashToken } from '../../../src/access/token.js';
 import { unauthenticated } from '../../../src/model/wire_errors.js';
 import { encodeKey } from '../../../src/frontends/deno_kv/kv/key_codec.js';
-import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
-import { Watch } from '../../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
+import { Watch } from '../../../src/gen/skerry/deno/v1/kv_connect.js';
 import { assertRejects } from '../../support/assertions.js';
 import { denoKvFor } from './support.js';
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import * as wire from '../../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import * as wire from '../../../src/gen/skerry/deno/v1/kv_connect.js';
 import { codecs } from '../../../src/client/index.js';
 import { requestBytesMax } from '../../../src/frontends/deno_kv/limits.js';
 import { assertMatch } from '../../support/assertions.js';

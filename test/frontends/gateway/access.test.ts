@@ -3,7 +3,7 @@ import { Permissions } from '../../../src/access/permissions.js';
 import { hashToken } from '../../../src/access/token.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { unauthenticated } from '../../../src/model/wire_errors.js';
-import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { assertRejects } from '../../support/assertions.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';

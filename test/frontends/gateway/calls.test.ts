@@ -1,7 +1,7 @@
 import t from 'tap';
 import { AdminClient, codecs } from '../../../src/client/index.js';
 import { KeyspacePool } from '../../../src/frontends/gateway/keyspace_pool.js';
-import { Consistency } from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import { Consistency } from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects, assertThrows } from '../../support/assertions.js';

@@ -5,7 +5,7 @@ import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { leaseEntriesMax } from '../../../src/client/limits.js';
 import { messageBytesMax } from '../../../src/client/recipes/queue/limits.js';
 import * as limits from '../../../src/frontends/gateway/limits.js';
-import type * as wire from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import type * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';

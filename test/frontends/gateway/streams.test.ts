@@ -7,12 +7,7 @@ import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { lockValueBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { stalledChecksMax } from '../../../src/frontends/shared/limits.js';
-import {
-  type Change,
-  ChangeType,
-  GatewayService,
-  WatchRequest,
-} from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import { type Change, ChangeType, GatewayService, WatchRequest } from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';

@@ -16,8 +16,8 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Gateway, type GatewayOptions } from '../../../src/frontends/gateway/index.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
-import { ErrorInfo, Status } from '../../../src/net/gen/google/rpc/status_details.js';
-import * as wire from '../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import { ErrorInfo, Status } from '../../../src/gen/google/rpc/status_details.js';
+import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import type { TestCluster } from '../../../src/testing/index.js';
 

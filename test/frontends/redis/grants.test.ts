@@ -4,7 +4,7 @@ import t, { type Test } from 'tap';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { Permissions } from '../../../src/access/permissions.js';
 import { SkerryClient } from '../../../src/client/index.js';
-import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { shardsFirst } from '../../../src/frontends/redis/limits.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';

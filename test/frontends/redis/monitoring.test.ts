@@ -3,7 +3,7 @@ import type { Redis } from 'ioredis';
 import t from 'tap';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { Permissions } from '../../../src/access/permissions.js';
-import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { scannedRowsMax } from '../../../src/frontends/redis/limits.js';
 import { hashToken } from '../../../src/access/token.js';
 import { until } from '../../placement/support/running_members.js';

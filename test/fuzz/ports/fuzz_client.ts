@@ -9,7 +9,7 @@ import { createServer as createTlsServer } from 'node:tls';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Prng } from '../../../src/base/prng.js';
 import { AdminClient, SkerryClient, SkerryError } from '../../../src/client/index.js';
-import { KvService } from '../../../src/net/gen/skerry/v1/kv.js';
+import { KvService } from '../../../src/gen/skerry/v1/kv.js';
 import { certificatePaths, loopbackNames, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { TlsDialler } from '../../../src/net/tls/tls_dialler.js';
 import { TlsFiles } from '../../../src/net/tls/tls_files.js';

@@ -1,6 +1,6 @@
 import type { Prng } from '../../../src/base/prng.js';
 import { encodeKey } from '../../../src/frontends/deno_kv/kv/key_codec.js';
-import * as deno from '../../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import * as deno from '../../../src/gen/skerry/deno/v1/kv_connect.js';
 import { frameMessage } from '../../../src/net/rpc/grpc_format.js';
 import { encodeFrameHeader, encodePreamble } from '../../../src/net/transport/frames/frame_format.js';
 import { encodeBatchRequest, OpKind } from '../../../src/net/wire/index.js';

@@ -5,7 +5,7 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { sleep } from '../../../src/base/runtime.js';
-import { BootstrapRequest, PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import { BootstrapRequest, PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import type { RpcChannel } from '../../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';

@@ -10,7 +10,7 @@ import {
 } from '@grpc/grpc-js';
 import { once } from 'node:events';
 import t from 'tap';
-import { KvService } from '../../../src/net/gen/skerry/v1/kv.js';
+import { KvService } from '../../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer, type GrpcService } from '../../../src/net/transport/port/grpc_server.js';
 import { AddressInUseError, BindError } from '../../../src/net/transport/port/host_port.js';
 import { flowControlWindowBytes } from '../../../src/net/transport/limits.js';

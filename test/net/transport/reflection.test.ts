@@ -3,8 +3,8 @@ import { loadFileDescriptorSetFromBuffer, loadSync } from '@grpc/proto-loader';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import { KvService } from '../../../src/net/gen/skerry/v1/kv.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { KvService } from '../../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import { assertMatch } from '../../support/assertions.js';
 

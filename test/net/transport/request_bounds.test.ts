@@ -12,9 +12,9 @@ import { once } from 'node:events';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:http2';
 import t from 'tap';
 import { commandOpsMax, frameBytesMax, hashShardsMax } from '../../../src/base/limits.js';
-import { AdminService, CreateKeyspaceRequest } from '../../../src/net/gen/skerry/v1/admin.js';
-import { BatchWriteRequest, KvService } from '../../../src/net/gen/skerry/v1/kv.js';
-import { RecoverService } from '../../../src/net/gen/skerry/v1/recover.js';
+import { AdminService, CreateKeyspaceRequest } from '../../../src/gen/skerry/v1/admin.js';
+import { BatchWriteRequest, KvService } from '../../../src/gen/skerry/v1/kv.js';
+import { RecoverService } from '../../../src/gen/skerry/v1/recover.js';
 import { frameMessage, MessageParser } from '../../../src/net/rpc/grpc_format.js';
 import {
   flowControlWindowBytes,

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import * as gen from '../../../src/net/gen/skerry/v1/kv.js';
-import type { Error as ErrorMessage } from '../../../src/net/gen/skerry/v1/error.js';
+import * as gen from '../../../src/gen/skerry/v1/kv.js';
+import type { Error as ErrorMessage } from '../../../src/gen/skerry/v1/error.js';
 import * as wire from '../../../src/net/wire/index.js';
 import { currentWireVersion } from '../../../src/net/wire/wire_version.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';

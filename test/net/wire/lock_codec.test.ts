@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { KeyLocks } from '../../../src/net/gen/skerry/v1/kv.js';
+import { KeyLocks } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeKeyLocks } from '../../../src/net/wire/lock_codec.js';
 import { bytes, id, record, same, uint32 } from './arbitraries.js';
 

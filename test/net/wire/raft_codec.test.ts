@@ -1,14 +1,8 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import * as gen from '../../../src/net/gen/skerry/v1/raft.js';
-import {
-  MsgType,
-  newMessage,
-  type ConfState,
-  type Message,
-  type SnapshotMeta,
-} from '../../../src/consensus/raft/message.js';
+import { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import * as gen from '../../../src/gen/skerry/v1/raft.js';
+import { MsgType, newMessage, type ConfState, type Message, type SnapshotMeta } from '../../../src/raft/message.js';
 import * as wire from '../../../src/net/wire/index.js';
 import { assertThrows } from '../../support/assertions.js';
 import { alike, bytes, flag, id, record, same, uint32 } from './arbitraries.js';

@@ -1,4 +1,4 @@
-import { MsgType, newMessage } from '../../../src/consensus/raft/message.js';
+import { MsgType, newMessage } from '../../../src/raft/message.js';
 import * as wire from '../../../src/net/wire/index.js';
 
 /** The frame decoders by name. `samples` has valid input for them. */

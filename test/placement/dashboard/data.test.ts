@@ -4,8 +4,8 @@ import { authorizationKey, formatAuthorization } from '../../../src/access/token
 import type { Data, Page } from '../../../src/model/dashboard_responses.js';
 import { prefixOf } from '../../../src/tools/dashboard/key_input.js';
 import { keyText } from '../../../src/tools/dashboard/key_text.js';
-import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
-import { DashboardService } from '../../../src/net/gen/skerry/v1/dashboard.js';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
+import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
 import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { rowsShownMax, treeChildrenShownMax } from '../../../placement/limits.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';

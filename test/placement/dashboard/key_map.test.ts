@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { buildKeyMap } from '../../../placement/dashboard/key_map.js';
 import {
   keyBandsMax,

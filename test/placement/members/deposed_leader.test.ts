@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import type { PlacementCommand } from '../../../placement/state/commands.js';
 import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { PlacementGroup } from '../support/placement_group.js';

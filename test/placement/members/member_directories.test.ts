@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/net/gen/skerry/v1/members.js';
+import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../../src/net/rpc/channel.js';
 import type { Introduced } from '../../../placement/group/member_directories.js';
 import { Witness } from '../../../src/consensus/log/lineage/witness.js';

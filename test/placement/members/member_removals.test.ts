@@ -1,6 +1,6 @@
 import t from 'tap';
 import { assert } from '../../../src/base/assert.js';
-import { StoreReport } from '../../../src/net/gen/skerry/v1/placement.js';
+import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { storesNamedMax } from '../../../placement/limits.js';

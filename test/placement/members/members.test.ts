@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import { KeyspaceState, Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { KeyspaceState, Partitioning } from '../../../src/gen/skerry/v1/meta.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 

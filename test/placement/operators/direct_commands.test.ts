@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { StoreCommand } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../../src/gen/skerry/v1/placement.js';
 import { directCommandsMax } from '../../../placement/limits.js';
 import { DirectCommands } from '../../../placement/operators/direct_commands.js';
 

@@ -143,6 +143,6 @@ t.test('shard why reports that a canceled merge is being rolled back', (t) => {
   controller.cancel(operator.operatorId, 'enough');
   const context = { planning: fixed(), balance: null, blocked: new Map() };
   const [first] = explainShard(context, must(state.shards.get(shardId), 'a shard'));
-  t.equal(first?.wants, 'merge-shards: roll back: merge into shard 2; enough');
+  t.equal(first?.proposal, 'merge-shards: roll back: merge into shard 2; enough');
   t.end();
 });

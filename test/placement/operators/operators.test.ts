@@ -1,6 +1,6 @@
 import t from 'tap';
 import { invalidArgument, failedPrecondition, epochNotMatch } from '../../../src/model/wire_errors.js';
-import type { StoreCommand } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../../src/gen/skerry/v1/placement.js';
 import {
   operatorHistoryMax,
   stepResendMs,

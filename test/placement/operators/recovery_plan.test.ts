@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { Replica, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
-import type { SurveyedReplica } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { Replica, Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import type { SurveyedReplica } from '../../../src/gen/skerry/v1/placement.js';
 import type { SurvivingReplica, RecoveryPlan } from '../../../placement/recovery/recovery_plan.js';
 import { planRecovery } from '../../../placement/recovery/recovery_plan.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';

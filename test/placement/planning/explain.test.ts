@@ -49,7 +49,7 @@ t.test('explains the current step of an operator and what it waits for', async (
   drive(fixed).controller.admit({ shardId: 1, kind: 'move-replica', source: 'admin', steps, reason: 'asked for' });
   const [first] = explainShard(contextIn(fixed), must(fixed.state.shards.get(1), 'a shard'));
   t.equal(
-    first?.wants,
+    first?.proposal,
     "move-replica: add learner on store 4: the learner has not received the shard's data yet; asked for",
   );
 });
@@ -68,7 +68,7 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
   const shardIds = spec.shards.map((_, at) => at + 1);
   const context = contextOf(spec, { blocked: new Map(shardIds.map((id) => [id, { desired, blocker }])) });
   const store = must(context.planning.view.state.stores.get(1), 'the store');
-  const found = explainStore(context, store).map((d) => `${d.by}: ${d.wants}: ${d.blocker?.kind ?? 'nothing'}`);
+  const found = explainStore(context, store).map((d) => `${d.by}: ${d.proposal}: ${d.blocker?.kind ?? 'nothing'}`);
   t.strictSame(found, [
     'evict-leaders: 1 leader left to transfer; store 1 is being drained: nothing',
     'replicas: 1 replica left to move: noCandidate',

@@ -64,19 +64,19 @@ t.test('the tolerance is one shard or one percent', async (t) => {
 t.test('a round continues where the last one stopped, and visits each shard once', async (t) => {
   const cursors = new SchedulerCursors();
   const set = new Set([1, 2, 3]);
-  const first = cursors.through('x', set);
+  const first = cursors.iterate('x', set);
   t.equal(first.next().value, 1);
-  t.strictSame([...cursors.through('x', set)], [2, 3, 1]);
+  t.strictSame([...cursors.iterate('x', set)], [2, 3, 1]);
   set.delete(2);
-  t.strictSame([...cursors.through('x', set)], [3, 1], 'removed shards are not visited');
+  t.strictSame([...cursors.iterate('x', set)], [3, 1], 'removed shards are not visited');
 });
 
 t.test('a round stays within its budget, and the next round visits the rest', async (t) => {
   const cursors = new SchedulerCursors();
   const set = new Set(Array.from({ length: candidatesPerRoundMax + 10 }, (_, i) => i));
-  t.equal([...cursors.through('x', set)].length, candidatesPerRoundMax);
+  t.equal([...cursors.iterate('x', set)].length, candidatesPerRoundMax);
   t.equal(cursors.isExhausted, true);
-  t.strictSame([...cursors.through('x', set)], []);
+  t.strictSame([...cursors.iterate('x', set)], []);
   cursors.refill();
-  t.equal(cursors.through('x', set).next().value, candidatesPerRoundMax);
+  t.equal(cursors.iterate('x', set).next().value, candidatesPerRoundMax);
 });

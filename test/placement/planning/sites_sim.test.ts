@@ -45,7 +45,7 @@ class Sites extends SimCluster {
   why(by: string): string {
     const [shard] = this.state.shards.all();
     const decisions = explainShard(this.planner.explainContext(), must(shard, 'a shard'));
-    return decisions.find((decision) => decision.by === by)?.wants ?? 'absent';
+    return decisions.find((decision) => decision.by === by)?.proposal ?? 'absent';
   }
 
   #placeOf(storeId: number): string {

@@ -1,8 +1,8 @@
 import t from 'tap';
 import { healthyAfterMs, relapseFactor } from '../../../placement/limits.js';
 import { SlowStores } from '../../../placement/view/slow_stores.js';
-import { StoreActivity } from '../../../src/net/gen/skerry/v1/activity.js';
-import { StoreLoad } from '../../../src/net/gen/skerry/v1/placement.js';
+import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
+import { StoreLoad } from '../../../src/gen/skerry/v1/placement.js';
 import { furtherTest } from '../../support/rounds.js';
 
 /** What a store measures in each second. `null` means that it has nothing to measure. */

@@ -4,8 +4,8 @@ import { checkSplit } from '../../../placement/planning/checkers/split_checker.j
 import { growingCooldownMs, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { must } from '../../../src/base/assert.js';
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
-import { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { ShardReport } from '../../../src/net/gen/skerry/v1/placement.js';
+import { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { ShardReport } from '../../../src/gen/skerry/v1/placement.js';
 import { fixedView, nowMs, type ShardSpec } from '../support/fixed_view.js';
 
 const { splitBytes, splitKeys, splitWork, restMs } = shardSizesDefault;

@@ -9,7 +9,7 @@ import { generationCheckMs } from '../../../placement/limits.js';
 import { must } from '../../../src/base/assert.js';
 import { MetaClient } from '../../../src/client/index.js';
 import { storeKey } from '../../../src/storage/keys.js';
-import { PlacementPolicy } from '../../../src/net/gen/skerry/v1/admin.js';
+import { PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
 import { checkCover } from '../../sim/shard_oracle.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';

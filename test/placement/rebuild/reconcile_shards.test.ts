@@ -1,6 +1,6 @@
 import t from 'tap';
 import { findGaps, reconcileShards, type ShardEvidence } from '../../../placement/rebuild/reconcile_shards.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 
 /** A descriptor on a store. The range is written as `start-end`. */
 function held(storeId: number, shardId: number, range: string, version: number, confVer = 1): ShardEvidence {

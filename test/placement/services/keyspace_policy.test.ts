@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { CreateKeyspaceRequest, PlacementPolicy } from '../../../src/net/gen/skerry/v1/admin.js';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { CreateKeyspaceRequest, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 
 const policy: PlacementPolicy = {

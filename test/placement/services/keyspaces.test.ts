@@ -1,11 +1,11 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { hashSplitKeys } from '../../../src/model/encoded_key.js';
-import type { CreateKeyspaceRequest } from '../../../src/net/gen/skerry/v1/admin.js';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import { KeyspaceState, Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
-import type { WatchRoutesResponse } from '../../../src/net/gen/skerry/v1/placement.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { CreateKeyspaceRequest } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { KeyspaceState, Partitioning } from '../../../src/gen/skerry/v1/meta.js';
+import type { WatchRoutesResponse } from '../../../src/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 
 t.test('a created keyspace has every shard on three stores with leaders spread evenly', async (t) => {

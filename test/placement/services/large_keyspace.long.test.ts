@@ -1,6 +1,6 @@
 import t from 'tap';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import { KeyspaceState } from '../../../src/net/gen/skerry/v1/meta.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { KeyspaceState } from '../../../src/gen/skerry/v1/meta.js';
 import { ScriptedCluster } from '../support/scripted_cluster.js';
 
 t.test('a keyspace of 16,384 shards is created and listed', async (t) => {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
 import { assertMatch } from '../../support/assertions.js';
 import { parseLabels } from '../support/labels.js';

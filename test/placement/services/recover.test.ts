@@ -1,9 +1,9 @@
 import t from 'tap';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import { StoreState } from '../../../src/net/gen/skerry/v1/meta.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
-import type { RecoverPlanResponse } from '../../../src/net/gen/skerry/v1/recover.js';
-import { RecoverService } from '../../../src/net/gen/skerry/v1/recover.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
+import type { RecoverPlanResponse } from '../../../src/gen/skerry/v1/recover.js';
+import { RecoverService } from '../../../src/gen/skerry/v1/recover.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf } from '../support/scripted_cluster.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';

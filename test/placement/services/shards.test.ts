@@ -1,9 +1,9 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { keyBytesMax } from '../../../src/base/limits.js';
-import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
-import { AdminService, OperatorState } from '../../../src/net/gen/skerry/v1/admin.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService, OperatorState } from '../../../src/gen/skerry/v1/admin.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { ScriptedStore } from '../support/scripted_stores.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';

@@ -1,10 +1,10 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { RaftTiming } from '../../../src/model/raft_timing.js';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import { StoreState } from '../../../src/net/gen/skerry/v1/meta.js';
-import type { RegisterStoreRequest, RegisterStoreResponse } from '../../../src/net/gen/skerry/v1/placement.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
+import type { RegisterStoreRequest, RegisterStoreResponse } from '../../../src/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';

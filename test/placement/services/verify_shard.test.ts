@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { AdminService, ReplicaCheckState, VerifyOutcome } from '../../../src/net/gen/skerry/v1/admin.js';
+import { AdminService, ReplicaCheckState, VerifyOutcome } from '../../../src/gen/skerry/v1/admin.js';
 import { placementRegistry } from '../../../placement/placement_metrics.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster } from '../support/scripted_cluster.js';

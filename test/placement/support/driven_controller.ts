@@ -1,4 +1,4 @@
-import type { StoreCommand } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../../src/gen/skerry/v1/placement.js';
 import { OperatorController } from '../../../placement/operators/controller.js';
 import { IdPool } from '../../../placement/operators/id_pool.js';
 import type { Operator } from '../../../placement/operators/operator.js';

@@ -1,6 +1,6 @@
 import { must } from '../../../src/base/assert.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
-import { StoreReport } from '../../../src/net/gen/skerry/v1/placement.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { OperatorTable } from '../../../placement/operators/operator_table.js';
@@ -13,7 +13,7 @@ import {
 import { PlanningContext } from '../../../placement/planning/planning_context.js';
 import type { PlacementRules } from '../../../placement/planning/rules/placement_rules.js';
 import { slowAfterMs, slowDiskSyncMs, slowSamplesMin } from '../../../placement/limits.js';
-import { StoreActivity } from '../../../src/net/gen/skerry/v1/activity.js';
+import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import type { ShardRecord, StoredStoreState } from '../../../placement/state/state_records.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';

@@ -1,4 +1,4 @@
-import type { Label } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Label } from '../../../src/gen/skerry/v1/meta.js';
 
 /** Parses labels such as `zone=a,host=h1`. */
 export function parseLabels(text: string): Label[] {

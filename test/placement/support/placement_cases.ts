@@ -4,7 +4,7 @@ import { parse } from 'yaml';
 import { z } from 'zod';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import type { PlacementRules } from '../../../placement/planning/rules/placement_rules.js';
-import type { LabelRule } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { LabelRule } from '../../../src/gen/skerry/v1/admin.js';
 import type { ReplicaSpec, ShardSpec, StoreSpec, ViewSpec } from './fixed_view.js';
 
 /** Reads the files in test/placement/cases, which FORMAT.md there describes. Unknown keys are errors. */

@@ -1,14 +1,10 @@
 import { assert, must } from '../../../src/base/assert.js';
 import type { TypedError } from '../../../src/model/wire_errors.js';
-import type {
-  CreateKeyspaceRequest,
-  CreateKeyspaceResponse,
-  ShardStatus,
-} from '../../../src/net/gen/skerry/v1/admin.js';
-import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
-import type { Label } from '../../../src/net/gen/skerry/v1/meta.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
-import { PlacementService } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { CreateKeyspaceRequest, CreateKeyspaceResponse, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import type { Label } from '../../../src/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
+import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import type { RpcChannel, RpcMethod } from '../../../src/net/rpc/channel.js';
 import type { LeaderWorkSettings } from '../../../placement/leader/leader_work.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';

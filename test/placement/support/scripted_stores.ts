@@ -1,8 +1,8 @@
 import { must } from '../../../src/base/assert.js';
 import type { RaftTiming } from '../../../src/model/raft_timing.js';
 import type { Runtime, TimerHandle } from '../../../src/base/runtime.js';
-import type { Epoch, Replica, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Epoch, Replica, Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import type {
   CancelMerge,
   ChangeReplicas,
@@ -14,13 +14,13 @@ import type {
   StoreCommand,
   StoreSessionResponse,
   VerifyShard,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import {
   PlacementService,
   ReplicaChecksum,
   StoreReport,
   StoreSessionRequest,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import type { RpcChannel, RpcStream } from '../../../src/net/rpc/channel.js';
 import { initialClusterVersion, supportedVersions, type VersionRange } from '../../../src/model/cluster_version.js';
 

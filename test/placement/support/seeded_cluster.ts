@@ -2,13 +2,13 @@ import { EventEmitter } from 'node:events';
 import { Metadata } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
-import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import {
   type PlacementServer,
   StoreReport,
   StoreSessionRequest,
   type StoreSessionResponse,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import type { PlacementMember } from '../../../placement/group/placement_member.js';
 import type { LeaderWork } from '../../../placement/leader/leader_work.js';
 import { placementService } from '../../../placement/services/placement_service.js';

@@ -5,7 +5,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'vote-for-any-log',
     area: 'core',
-    file: 'src/consensus/raft/election.js',
+    file: 'src/raft/election.js',
     find: 'const granted = free && core.log.isUpToDate(m.index, m.logTerm);',
     replace: 'const granted = free;',
     about: 'a vote goes to a candidate whose log lacks committed entries (Raft §5.4.1)',
@@ -14,7 +14,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'minority-commits',
     area: 'core',
-    file: 'src/consensus/raft/replication.js',
+    file: 'src/raft/replication.js',
     find: 'leadership.peers.quorumMatch()',
     replace: 'core.log.lastIndex()',
     about: 'a leader commits entries that only it has (Raft §5.3)',
@@ -59,7 +59,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'unsynced-leader-counts-itself',
     area: 'durability',
-    file: 'src/consensus/raft/propose.js',
+    file: 'src/raft/propose.js',
     find: 'core.acknowledge(core.id, core.log.lastIndex(), 0);',
     replace:
       'core.leading().peers.find(core.id).acknowledge(core.log.lastIndex());\ncore.acknowledge(core.id, core.log.lastIndex(), 0);',

@@ -1,6 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { SafetyError } from '../verdict.js';
 import { expectRecovery, keyspace, orNull, type Stage } from './stage.js';
 

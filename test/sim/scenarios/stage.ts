@@ -1,7 +1,7 @@
 import { must } from '../../../src/base/assert.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { type AdminClient, connect, type Kv, SkerryClient, SkerryError } from '../../../src/client/index.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import type { SimCluster } from '../cluster.js';
 import { LivenessError } from '../verdict.js';

@@ -2,7 +2,7 @@ import { transactionMsMax } from '../../../src/base/limits.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import type { SkerryClient } from '../../../src/client/index.js';
 import { KeyspaceOpener } from '../../../src/client/core/open_keyspace.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { LockConflict } from '../../../store/transactions/lock_table.js';
 import type { SimCluster } from '../cluster.js';
 import { appendToRangeList, readRangeList } from '../range_lists.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { Partitioning, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { KeySampler, type MeasuredShard } from '../../../store/activity/key_sampler.js';
 import { contendedKeysMax } from '../../../store/activity/limits.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';

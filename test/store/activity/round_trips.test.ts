@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ClockSample } from '../../../src/net/gen/skerry/v1/raft.js';
+import { ClockSample } from '../../../src/gen/skerry/v1/raft.js';
 import { RoundTrips } from '../../../store/activity/round_trips.js';
 
 const generation = 7;

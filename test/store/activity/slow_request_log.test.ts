@@ -1,7 +1,7 @@
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { noPhases } from '../../../src/model/request_phases.js';
-import type { RequestPhases } from '../../../src/net/gen/skerry/v1/activity.js';
+import type { RequestPhases } from '../../../src/gen/skerry/v1/activity.js';
 import { slowRequestLogMs, slowRequestsKeptMax, slowRequestsPerPhaseMax } from '../../../store/activity/limits.js';
 import { SlowRequestLog } from '../../../store/activity/slow_request_log.js';
 import { assertMatch } from '../../support/assertions.js';

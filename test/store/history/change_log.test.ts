@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { anonymous } from '../../../src/model/identity.js';
-import { HistoryOp, HistoryResult } from '../../../src/net/gen/skerry/v1/history.js';
+import { HistoryOp, HistoryResult } from '../../../src/gen/skerry/v1/history.js';
 import { decodeErrorResult, OpKind, ResultKind } from '../../../src/net/wire/kv_codec.js';
 import { encodeGenerated } from '../../../src/net/wire/generated_messages.js';
 import { set } from '../support/machine_driver.js';

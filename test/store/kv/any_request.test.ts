@@ -1,7 +1,7 @@
 import t from 'tap';
 import { anonymous } from '../../../src/model/identity.js';
 import { Prng } from '../../../src/base/prng.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { decodeBatchResponse, encodeBatchRequest, OpKind, type WireOp } from '../../../src/net/wire/kv_codec.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import { MessageMaker } from '../../fuzz/message_maker.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import type { Mutation } from '../../../src/net/wire/kv_codec.js';
 import { encodeKeyList, encodeScanOp, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { existsBytesMax } from '../../../store/limits.js';

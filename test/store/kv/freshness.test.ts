@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { OpKind } from '../../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';

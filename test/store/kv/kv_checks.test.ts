@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { TypedError } from '../../../src/model/wire_errors.js';
-import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { keyBytesMax, fullEntryReadsMax } from '../../../src/base/limits.js';
 import { checkWrite } from '../../../store/kv/kv_checks.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { anonymous } from '../../../src/model/identity.js';
 import { commandOpsMax, keyBytesMax, valueBytesMax } from '../../../src/base/limits.js';
-import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { WireOp } from '../../../src/net/wire/kv_codec.js';
 import {
   anyRevision,

@@ -1,5 +1,5 @@
 import t, { type Test } from 'tap';
-import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeScanOp, encodeWriteCommand, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { lockWaitMs } from '../../../store/limits.js';
 import { assertMatch } from '../../support/assertions.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
-import type { ServerIsBusy } from '../../../src/net/gen/skerry/v1/error.js';
+import type { ServerIsBusy } from '../../../src/gen/skerry/v1/error.js';
 import type { WireOp, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import {
   decodeErrorResult,

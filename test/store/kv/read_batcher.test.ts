@@ -2,7 +2,7 @@ import t from 'tap';
 import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import { OpKind } from '../../../src/net/wire/kv_codec.js';
 import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { silentLogger } from '../../../src/base/logger.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { anonymous } from '../../../src/model/identity.js';
-import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import type { WireOp } from '../../../src/net/wire/kv_codec.js';
 import { encodeKeyList, OpKind, ResultKind } from '../../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../../support/assertions.js';

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { partitioningHash } from '../../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../../src/base/limits.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { encodeCopyOp, encodeScanOp, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { scanStepRowsMax } from '../../../store/limits.js';
 import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';

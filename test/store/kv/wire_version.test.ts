@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { anonymous } from '../../../src/model/identity.js';
 import { clusterMismatch, keyLocked, permissionDenied, shardNotFound } from '../../../src/model/wire_errors.js';
-import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../../src/net/gen/skerry/v1/kv.js';
+import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../../src/gen/skerry/v1/kv.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import * as wire from '../../../src/net/wire/kv_codec.js';
 import { encodeRowHeader } from '../../../src/net/wire/row_codec.js';

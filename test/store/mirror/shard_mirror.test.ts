@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { mirrorLineageVersion, mirrorVersion } from '../../../src/model/cluster_version.js';
-import { AdminCommand, TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
-import { type MirrorClaim, MirrorRecord, MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { AdminCommand, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
+import { type MirrorClaim, MirrorRecord, MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import { encodeGenerated } from '../../../src/net/wire/generated_messages.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';

@@ -2,8 +2,8 @@ import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
-import { Store, StoreState } from '../../../src/net/gen/skerry/v1/meta.js';
+import { MemberList } from '../../../src/gen/skerry/v1/members.js';
+import { Store, StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { KnownAddresses } from '../../../store/placement/known_addresses.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 

@@ -8,12 +8,12 @@ import {
   undetermined,
 } from '../../../src/model/wire_errors.js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { ShardRoute } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
 import {
   GetShardByIdRequest,
   GetShardByIdResponse,
   RegisterStoreRequest,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { PlacementRejection, Registration } from '../../../store/placement/registration.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';

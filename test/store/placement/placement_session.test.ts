@@ -5,13 +5,13 @@ import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime } from '../../../src/base/runtime.js';
 import { clusterMismatch } from '../../../src/model/wire_errors.js';
-import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
+import { MemberList } from '../../../src/gen/skerry/v1/members.js';
 import {
   PlacementService,
   StoreReport,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import type { StreamHandlers } from '../../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
@@ -235,7 +235,7 @@ t.test('a session tries the other of two members next, even if other calls switc
     asked.push(address);
     runtime.nextTurn(() => handlers.closed('unreachable'));
     // A query about a leaderless shard fails during the backoff.
-    runtime.after(10, () => members.leave(members.current));
+    runtime.after(10, () => members.advancePast(members.current));
     return { write: () => true, cancel: () => undefined };
   };
   const connector = {

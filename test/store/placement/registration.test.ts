@@ -1,8 +1,8 @@
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { clusterMismatch, failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
-import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
-import { RegisterStoreRequest } from '../../../src/net/gen/skerry/v1/placement.js';
+import { MemberList } from '../../../src/gen/skerry/v1/members.js';
+import { RegisterStoreRequest } from '../../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs } from '../../../store/limits.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { type PlacementRejection, Registration } from '../../../store/placement/registration.js';
@@ -92,7 +92,7 @@ t.test('a registered store skips members of another cluster, whether remembered 
   for (const error of [clusterMismatch(7, 8), failedPrecondition('NOT_BOOTSTRAPPED')]) {
     const { clock, registration, members, reported, rejections } = worldOf([error, error]);
     members.learn(MemberList.create({ version: 1, members: [{ memberId: 1, address: 'remembered:1' }] }));
-    members.leave('p:1');
+    members.advancePast('p:1');
     registration.reportAddress();
     await clock.advance(10_000);
     t.strictSame([reported.length, rejections.length], [3, 0], error.message);

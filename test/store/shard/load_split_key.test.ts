@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Partitioning, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { encodeRowsResult } from '../../../src/net/wire/kv_codec.js';
 import { KeySampler } from '../../../store/activity/key_sampler.js';
 import { loadSplitSamplesMin } from '../../../store/limits.js';

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { AdminCommand, ReplicaState } from '../../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
-import { ReplicaRole, Shard as ShardMessage } from '../../../src/net/gen/skerry/v1/meta.js';
+import { AdminCommand, ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole, Shard as ShardMessage } from '../../../src/gen/skerry/v1/meta.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import type { Mutation } from '../../../src/net/wire/kv_codec.js';
 import { mergedShardsMax } from '../../../store/limits.js';

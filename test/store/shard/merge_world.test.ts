@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { replicaKey } from '../../../src/storage/keys.js';
-import { ReplicaState } from '../../../src/net/gen/skerry/v1/kv.js';
-import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { assertMatch } from '../../support/assertions.js';

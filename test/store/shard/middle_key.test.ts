@@ -2,7 +2,7 @@ import t from 'tap';
 import type { RangeScan, RangeSize } from '../../../src/storage/engine.js';
 import { dataKey } from '../../../src/storage/keys.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { Partitioning, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { splitPageBytesMax } from '../../../store/limits.js';
 import { MiddleKeyFinder } from '../../../store/shard/middle_key.js';
 

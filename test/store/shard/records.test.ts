@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import fc from 'fast-check';
 import t from 'tap';
-import { ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/net/gen/skerry/v1/kv.js';
+import { ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import {
   decodeReplicaRecord,
   encodeReplicaRecord,
@@ -9,7 +9,7 @@ import {
   recordAt,
 } from '../../../store/shard/replica_records.js';
 import { testShard } from '../support/machine_driver.js';
-import { ShardMirror } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { ShardMirror } from '../../../src/gen/skerry/v1/mirror.js';
 
 const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
 

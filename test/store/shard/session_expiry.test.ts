@@ -1,7 +1,7 @@
 import t from 'tap';
 import { recentRetryMsMax } from '../../../src/base/limits.js';
 import { WriteAges } from '../../../src/client/core/router/write_ages.js';
-import { SessionRecord } from '../../../src/net/gen/skerry/v1/kv.js';
+import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { sessionIdleMs, sessionSweepMs } from '../../../store/limits.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';

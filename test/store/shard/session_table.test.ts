@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { commandOpsMax } from '../../../src/base/limits.js';
-import { SessionRecord } from '../../../src/net/gen/skerry/v1/kv.js';
+import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { sessionResultsMax } from '../../../store/limits.js';
 import { SessionTable, type ShardStateRow } from '../../../store/shard/session_table.js';

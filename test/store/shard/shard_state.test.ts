@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ShardHistory } from '../../../src/net/gen/skerry/v1/history.js';
+import { ShardHistory } from '../../../src/gen/skerry/v1/history.js';
 import { plainStamp } from '../../../src/net/wire/entry_codec.js';
 import type { RowChange } from '../../../store/shard/session_table.js';
 import { headerRowId, historyRowId, ShardState } from '../../../store/shard/shard_state.js';

@@ -1,12 +1,12 @@
 import t from 'tap';
 import { partitioningHash } from '../../../src/model/encoded_key.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { ConfChangeContext, ReplicaState } from '../../../src/net/gen/skerry/v1/kv.js';
-import type { Epoch } from '../../../src/net/gen/skerry/v1/meta.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
-import type { ConfChange } from '../../../src/consensus/raft/confchange/conf_change.js';
-import { ConfChangeTransition, ConfChangeType } from '../../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfState } from '../../../src/consensus/raft/message.js';
+import { ConfChangeContext, ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
+import type { Epoch } from '../../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
+import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
+import type { ConfState } from '../../../src/raft/message.js';
 import { revisionLeadUsMax, clockLeadUsMax } from '../../../store/limits.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';

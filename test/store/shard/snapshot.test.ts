@@ -4,7 +4,7 @@ import { commandOpsMax, keyBytesMax } from '../../../src/base/limits.js';
 import type { Engine, EngineBatch } from '../../../src/storage/engine.js';
 import { dataKey, dataRange } from '../../../src/storage/keys.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { ReplicaState, TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import { ReplicaState, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { StagedSnapshot, StateSnapshot } from '../../../src/consensus/host/host.js';
 import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { toConfState } from '../../../store/shard/descriptor.js';

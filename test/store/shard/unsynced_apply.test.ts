@@ -1,6 +1,6 @@
 import t from 'tap';
-import { EntryType } from '../../../src/consensus/raft/message.js';
-import { AdminCommand } from '../../../src/net/gen/skerry/v1/kv.js';
+import { EntryType } from '../../../src/raft/message.js';
+import { AdminCommand } from '../../../src/gen/skerry/v1/kv.js';
 import { type Command, encodeEntryPayload, noStamp } from '../../../src/net/wire/entry_codec.js';
 import { mayApplyUnsynced } from '../../../store/shard/unsynced_apply.js';
 

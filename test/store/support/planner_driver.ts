@@ -1,11 +1,11 @@
 import { must } from '../../../src/base/assert.js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import {
   type StoreCommand,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../../placement/planning/planning_settings.js';

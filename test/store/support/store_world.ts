@@ -7,15 +7,15 @@ import { CachedEngine } from '../../../src/storage/cached_engine.js';
 import { cacheBytesMin } from '../../../src/storage/limits.js';
 import type { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import type { LostRows } from '../../../src/storage/rocksdb/rebuild.js';
-import { AccessRules } from '../../../src/net/gen/skerry/v1/access.js';
-import { type Replica, ReplicaRole, Shard, Store as StoreInfo } from '../../../src/net/gen/skerry/v1/meta.js';
+import { AccessRules } from '../../../src/gen/skerry/v1/access.js';
+import { type Replica, ReplicaRole, Shard, Store as StoreInfo } from '../../../src/gen/skerry/v1/meta.js';
 import {
   type ReplicaChange,
   type ShardReport,
   type StoreCommand,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../../src/net/gen/skerry/v1/placement.js';
+} from '../../../src/gen/skerry/v1/placement.js';
 import type { StreamHandlers } from '../../../src/net/rpc/channel.js';
 import { LineageTracker } from '../../../src/consensus/log/lineage/lineage_tracker.js';
 import { openRaftLog } from '../../../src/consensus/log/raft_log.js';

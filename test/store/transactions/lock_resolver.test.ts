@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { transactionMsMax } from '../../../src/base/limits.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { dataKey } from '../../../src/storage/keys.js';
-import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import {
   decodeOp,
   decodeWriteCommand,

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { transactionMsMax } from '../../../src/base/limits.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
-import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { decodeRow } from '../../../src/net/wire/row_codec.js';

@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { encodeKey } from '../../../src/model/encoded_key.js';
-import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Mutation, ScanOp } from '../../../src/net/wire/kv_codec.js';
 import { responseBytesMax, watchedBytesMax } from '../../../store/limits.js';
 import { set } from '../support/machine_driver.js';

@@ -12,7 +12,7 @@ import { must } from '../../../src/base/assert.js';
 import { forEachBounded } from '../../../src/client/core/bounded.js';
 import { connect, type Key, SkerryError } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
-import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
+import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { parseRevision } from '../../../src/net/wire/row_codec.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';

@@ -3,7 +3,7 @@ import { packEntries } from '../../../src/tools/backup/chunk.js';
 import { restoreAccess, restoreMetadata, saveAccess, saveMetadata } from '../../../src/tools/backup/saved_settings.js';
 import { hashToken } from '../../../src/access/token.js';
 import { backupReportPrefix } from '../../../src/model/backup_report.js';
-import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { ScriptedCluster } from '../../placement/support/scripted_cluster.js';
 import { assertMatch } from '../../support/assertions.js';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { findReplicationProblem } from '../../../src/tools/cli/commands/cluster_wait.js';
-import { GetClusterStatusResponse, ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
-import { MemberStatus } from '../../../src/net/gen/skerry/v1/members.js';
+import { GetClusterStatusResponse, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import { MemberStatus } from '../../../src/gen/skerry/v1/members.js';
 
 function find(
   status: Partial<GetClusterStatusResponse>,

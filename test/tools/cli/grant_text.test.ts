@@ -1,6 +1,6 @@
 import t from 'tap';
 import { grantsOf, formatGrant } from '../../../src/tools/cli/grant_text.js';
-import { Keyspace } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Keyspace } from '../../../src/gen/skerry/v1/meta.js';
 import { assertThrows } from '../../support/assertions.js';
 
 const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Store, StoreState } from '../../../src/net/gen/skerry/v1/meta.js';
+import { Store, StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
 import { parseStoreName, resolveStoreId } from '../../../src/tools/cli/store_argument.js';
 import { assertRejects } from '../../support/assertions.js';

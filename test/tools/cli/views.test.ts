@@ -17,8 +17,8 @@ import {
   ReplicaCheckState,
   ShardStatus,
   VerifyOutcome,
-} from '../../../src/net/gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
+} from '../../../src/gen/skerry/v1/admin.js';
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
 
 t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => {

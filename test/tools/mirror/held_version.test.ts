@@ -1,6 +1,6 @@
 import t from 'tap';
 import { mirrorVersion } from '../../../src/model/cluster_version.js';
-import type { MirrorRecord } from '../../../src/net/gen/skerry/v1/mirror.js';
+import type { MirrorRecord } from '../../../src/gen/skerry/v1/mirror.js';
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 import { runMirror } from '../../../src/tools/mirror/mirror.js';
 import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';

@@ -2,7 +2,7 @@ import t from 'tap';
 import { valueBytesMax } from '../../../src/base/limits.js';
 import type { LoggedChange } from '../../../src/client/index.js';
 import { transactionBytesMax } from '../../../src/client/limits.js';
-import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { batchKeysMax, rangeKeysMax } from '../../../src/tools/mirror/limits.js';
 import { Pair, sets, startSites, type Tamper } from './support/mirror_rig.js';
 

@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { assertRejects } from '../../support/assertions.js';
 import { MirrorModel, type Step } from './support/mirror_model.js';
 import type { Tamper } from './support/mirror_rig.js';

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { hasReason, wholeKeyspace } from '../../../src/client/core/history/history_calls.js';
 import type { Kv } from '../../../src/client/index.js';
 import { mirrorReportPrefix } from '../../../src/model/mirror_report.js';
-import { type MirrorRecord, MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { type MirrorRecord, MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { KeyspaceClaim } from '../../../src/tools/mirror/claim.js';
 import { takeoverMs } from '../../../src/tools/mirror/limits.js';
 import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Runtime } from '../../../src/base/runtime.js';
-import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { KeyspaceClaim } from '../../../src/tools/mirror/claim.js';
 import { idlePollMs } from '../../../src/tools/mirror/limits.js';
 import { forcePromotion, rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { placementRegistry } from '../../../placement/placement_metrics.js';
 import { must } from '../../../src/base/assert.js';
-import { MirrorRole } from '../../../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { MirrorModel } from './support/mirror_model.js';
 

@@ -1,7 +1,7 @@
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { AccessRules } from '../../../src/net/gen/skerry/v1/access.js';
+import { AccessRules } from '../../../src/gen/skerry/v1/access.js';
 import type { SalvageView } from '../../../src/tools/cli/commands/store_salvage.js';
 import { StoppedLog } from '../../../src/tools/salvage/stopped_log.js';
 import { runSkerry } from '../cli/support/run_skerry.js';

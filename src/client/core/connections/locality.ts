@@ -1,4 +1,4 @@
-import type { Label } from '../../../net/gen/skerry/v1/meta.js';
+import type { Label } from '../../../gen/skerry/v1/meta.js';
 import { invalidArgument } from '../../errors.js';
 
 /** The labels of the place where a client runs, such as `{ zone: 'a' }`. */

@@ -2,13 +2,13 @@ import { must } from '../../../base/assert.js';
 import { placementCallTimeoutMs } from '../../../base/limits.js';
 import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
 import { type Runtime, sleep, type TimerHandle } from '../../../base/runtime.js';
-import type { Keyspace } from '../../../net/gen/skerry/v1/meta.js';
+import type { Keyspace } from '../../../gen/skerry/v1/meta.js';
 import {
   type GetClusterInfoResponse,
   type ListRoutesResponse,
   PlacementService,
   type WatchRoutesResponse,
-} from '../../../net/gen/skerry/v1/placement.js';
+} from '../../../gen/skerry/v1/placement.js';
 import type { Dial } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { clusterMismatch } from '../../../model/wire_errors.js';

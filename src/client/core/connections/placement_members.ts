@@ -1,8 +1,8 @@
 import { authorizationKey, formatAuthorization } from '../../../access/token.js';
 import { type Runtime, sleep } from '../../../base/runtime.js';
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
-import type { MemberList } from '../../../net/gen/skerry/v1/members.js';
-import { PlacementService } from '../../../net/gen/skerry/v1/placement.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
+import type { MemberList } from '../../../gen/skerry/v1/members.js';
+import { PlacementService } from '../../../gen/skerry/v1/placement.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../../net/rpc/channel.js';
 import { RpcError } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
@@ -191,7 +191,7 @@ export class PlacementMembers {
 
   /** Moves on from a failed member. If several calls fail at the same member, only the first one rotates. */
   rotate(from: string): void {
-    this.#rotation.leave(from);
+    this.#rotation.advancePast(from);
   }
 
   // A method prevents type narrowing: close() may have been called during an await.

@@ -8,7 +8,7 @@ import {
   WireError,
   type WireOp,
 } from '../../../net/wire/kv_codec.js';
-import { KvService } from '../../../net/gen/skerry/v1/kv.js';
+import { KvService } from '../../../gen/skerry/v1/kv.js';
 import type { RpcStream, StreamChannel } from '../../../net/rpc/channel.js';
 import { batchBytesTarget, batchOpsMax, connectTimeoutMs } from '../../limits.js';
 import type { Operation } from '../router/operation.js';

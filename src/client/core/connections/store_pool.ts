@@ -1,5 +1,5 @@
 import type { Runtime } from '../../../base/runtime.js';
-import type { Label, Store } from '../../../net/gen/skerry/v1/meta.js';
+import type { Label, Store } from '../../../gen/skerry/v1/meta.js';
 import type { Operation } from '../router/operation.js';
 import type { Router } from '../router/router.js';
 import type { StreamDial } from '../../../net/rpc/channel.js';

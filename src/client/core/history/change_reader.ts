@@ -1,6 +1,6 @@
 import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
 import { sleep } from '../../../base/runtime.js';
-import type { ChangeRecord, HistoryResult } from '../../../net/gen/skerry/v1/history.js';
+import type { ChangeRecord, HistoryResult } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
 import { abortedError } from '../../errors.js';

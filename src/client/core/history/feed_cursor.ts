@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { inRange } from '../../../model/encoded_key.js';
-import { FeedCursor } from '../../../net/gen/skerry/v1/history.js';
+import { FeedCursor } from '../../../gen/skerry/v1/history.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { parseRevision } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';

@@ -1,5 +1,5 @@
 import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
-import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../net/gen/skerry/v1/history.js';
+import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../gen/skerry/v1/history.js';
 import { OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
 import { decodeUnbounded, encodeGenerated, asBuffer } from '../../../net/wire/generated_messages.js';
 import { computeDeadlineMs, type WaitLimits } from '../arguments.js';

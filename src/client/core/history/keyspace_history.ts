@@ -1,6 +1,6 @@
 import type { KeySpan } from '../../../model/encoded_key.js';
 import { holdTtlMsMax, retainMsMax, retainMsMin } from '../../../base/limits.js';
-import type { HistoryResult } from '../../../net/gen/skerry/v1/history.js';
+import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
 import * as check from '../arguments.js';
 import type { KeyBounds, OperationOptions } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';

@@ -7,13 +7,8 @@ import {
   incompleteReason,
   readOnlyReason,
 } from '../../../model/mirror_state.js';
-import type { HistoryResult } from '../../../net/gen/skerry/v1/history.js';
-import {
-  type MirrorClaim,
-  type MirrorCommand,
-  type MirrorPeer,
-  MirrorRecord,
-} from '../../../net/gen/skerry/v1/mirror.js';
+import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
+import { type MirrorClaim, type MirrorCommand, type MirrorPeer, MirrorRecord } from '../../../gen/skerry/v1/mirror.js';
 import { encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { anyRevision, type Mutation } from '../../../net/wire/kv_codec.js';
 import { SkerryError } from '../../errors.js';

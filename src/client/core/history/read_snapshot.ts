@@ -2,7 +2,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { inRange, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
 import { readSnapshotIdleMs } from '../../../base/limits.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
-import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../net/gen/skerry/v1/history.js';
+import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { decodeRow } from '../../../net/wire/row_codec.js';
 import { computeDeadlineMs } from '../arguments.js';

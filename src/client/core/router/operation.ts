@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import {
   decodeWriteResult,
   encodeWriteCommand,

@@ -1,4 +1,4 @@
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import { flattenDetails, SkerryError, type SkerryErrorCode } from '../../errors.js';
 import { type LastFailure, type Operation, WriteOperation } from './operation.js';
 import type { OverloadRejection } from '../load/overload_budget.js';

@@ -1,4 +1,4 @@
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { WireResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
 import type { Operation } from './operation.js';

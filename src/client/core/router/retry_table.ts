@@ -1,5 +1,5 @@
 import { quotaExceededReason } from '../../../model/wire_errors.js';
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import { flattenDetails, SkerryError, type SkerryErrorCode } from '../../errors.js';
 
 /**

@@ -1,4 +1,4 @@
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import { redirectsMax } from '../../limits.js';
 import type { Operation } from './operation.js';
 import { retryTable, type FailureKind } from './retry_table.js';

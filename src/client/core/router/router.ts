@@ -1,7 +1,7 @@
 import { assert } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
-import type { Keyspace, ShardRoute } from '../../../net/gen/skerry/v1/meta.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
+import type { Keyspace, ShardRoute } from '../../../gen/skerry/v1/meta.js';
 import { decodeErrorResult, ResultKind, WireError } from '../../../net/wire/kv_codec.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';

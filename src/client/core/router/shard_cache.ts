@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { isBelow, rangesOverlap } from '../../../model/encoded_key.js';
-import { ReplicaRole, type Shard, type ShardRoute } from '../../../net/gen/skerry/v1/meta.js';
+import { ReplicaRole, type Shard, type ShardRoute } from '../../../gen/skerry/v1/meta.js';
 
 /**
  * The route cache: a keyspace's shards as sorted, disjoint ranges of encoded keys, with their leaders.

@@ -1,5 +1,5 @@
 import { consistencyFollower, consistencyStale } from './consistency.js';
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import { nearMs, nearShare, reconnectFirstMs, reconnectMaxMs, replicaAvoidedMs, replicaStallMs } from '../../limits.js';
 import { noStoreIds, type Operation } from './operation.js';
 import type { RouterPort } from './router_port.js';

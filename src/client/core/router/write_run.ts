@@ -1,5 +1,5 @@
 import { followingWritesMax, writeRunBytesMax } from '../../../base/limits.js';
-import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import {
   decodeErrorResult,
   decodeRunResult,

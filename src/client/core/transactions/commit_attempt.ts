@@ -3,7 +3,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
 import { sleep } from '../../../base/runtime.js';
-import type { CommitStep, TransactionId } from '../../../net/gen/skerry/v1/kv.js';
+import type { CommitStep, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import type { MutationResult, WriteResult } from '../../../net/wire/kv_codec.js';
 import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';

@@ -1,6 +1,6 @@
 import { markReached } from '../../../base/coverage_marks.js';
 import { sleep, within } from '../../../base/runtime.js';
-import type { EncodedRange, Settlement, TransactionId } from '../../../net/gen/skerry/v1/kv.js';
+import type { EncodedRange, Settlement, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import {
   forgetDelayMs,
   largePreparesMax,

@@ -1,7 +1,7 @@
 import { coarsenFootprint, type Footprint, type FootprintRange } from '../../../model/footprint.js';
 import { reservationMs, reservedKeysMax } from '../../../base/limits.js';
 import type { TimerHandle } from '../../../base/runtime.js';
-import { ReserveStep, type TransactionId } from '../../../net/gen/skerry/v1/kv.js';
+import { ReserveStep, type TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { SkerryError } from '../../errors.js';
 import { reservationRenewalMs } from '../../limits.js';
 import { sendStep, type TransactionPort } from './steps.js';

@@ -6,7 +6,7 @@ import {
   type Settlement,
   type TransactionId,
   TransactionStep,
-} from '../../../net/gen/skerry/v1/kv.js';
+} from '../../../gen/skerry/v1/kv.js';
 import {
   decodeWriteResult,
   encodeWriteCommand,

@@ -1,4 +1,4 @@
-import type { Message } from '../../raft/message.js';
+import type { Message } from '../../../raft/message.js';
 import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from './host_liveness.js';
 import type { AnyPeer } from '../replica/peer.js';

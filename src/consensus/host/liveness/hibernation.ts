@@ -1,6 +1,6 @@
-import { memberIds } from '../../raft/confchange/conf_state.js';
-import { MsgType, type ConfState, type Message } from '../../raft/message.js';
-import { majoritySize } from '../../raft/quorum/majority.js';
+import { memberIds } from '../../../raft/confchange/conf_state.js';
+import { MsgType, type ConfState, type Message } from '../../../raft/message.js';
+import { majoritySize } from '../../../raft/quorum/majority.js';
 import { HeartbeatFlag } from '../../../net/wire/heartbeat_codec.js';
 import type { Replica } from '../replica/replica.js';
 import type { PeerParts } from '../replica/peer_parts.js';

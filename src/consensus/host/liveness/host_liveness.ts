@@ -1,4 +1,4 @@
-import { majoritySize } from '../../raft/quorum/majority.js';
+import { majoritySize } from '../../../raft/quorum/majority.js';
 import type { HeartbeatBatch } from '../../../net/wire/heartbeat_codec.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';

@@ -1,5 +1,5 @@
 import { chooseTransferTarget, type GroupStatus } from '../host.js';
-import { isVoteRequest, type Message, MsgType } from '../../raft/message.js';
+import { isVoteRequest, type Message, MsgType } from '../../../raft/message.js';
 import { electionsPerBetterRank, handoverAttemptsMax } from '../limits.js';
 import type { PeerParts } from '../replica/peer_parts.js';
 import type { Replica } from '../replica/replica.js';

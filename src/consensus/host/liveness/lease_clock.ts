@@ -1,5 +1,5 @@
 import type { Runtime } from '../../../base/runtime.js';
-import type { LeaseClock } from '../../raft/config.js';
+import type { LeaseClock } from '../../../raft/config.js';
 import type { MultiRaftOptions } from '../options.js';
 
 /**

@@ -1,7 +1,7 @@
 import { assert, AssertionError } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
-import { isMember } from '../../raft/confchange/conf_state.js';
-import { decodeConfChange, type ConfChange } from '../../raft/confchange/conf_change.js';
+import { isMember } from '../../../raft/confchange/conf_state.js';
+import { decodeConfChange, type ConfChange } from '../../../raft/confchange/conf_change.js';
 import {
   EntryType,
   MsgType,
@@ -10,9 +10,9 @@ import {
   type Message,
   type SnapshotMeta,
   emptyBuffer,
-} from '../../raft/message.js';
-import { RawNode } from '../../raft/raw_node.js';
-import type { Ready, Role } from '../../raft/ready.js';
+} from '../../../raft/message.js';
+import { RawNode } from '../../../raft/raw_node.js';
+import type { Ready, Role } from '../../../raft/ready.js';
 import type { GroupLog } from '../../log/segmented_group.js';
 import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_codec.js';
 import { Stopwatch } from '../turn/stopwatch.js';

@@ -1,4 +1,4 @@
-import { productionModes, type RaftSettings } from '../../raft/config.js';
+import { productionModes, type RaftSettings } from '../../../raft/config.js';
 import type { HostContext } from '../host_context.js';
 import { applyingBytesMax, inflightBytesMax } from '../limits.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';

@@ -1,6 +1,6 @@
 import { assert, must } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
-import type { HardState } from '../../raft/message.js';
+import type { HardState } from '../../../raft/message.js';
 import type { RaftLog } from '../../log/raft_log.js';
 import type { GroupLog } from '../../log/segmented_group.js';
 import type { GroupSpec } from '../host.js';

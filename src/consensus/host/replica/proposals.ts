@@ -1,10 +1,10 @@
 import { assert } from '../../../base/assert.js';
 import { appendCompact } from '../../../base/short_list.js';
 import { createCommand, encodeEntryPayload, plainStamp, type Command } from '../../../net/wire/entry_codec.js';
-import type { ConfChange } from '../../raft/confchange/conf_change.js';
-import type { RawNode } from '../../raft/raw_node.js';
-import type { ProposeResult } from '../../raft/ready.js';
-import { EntryType, type LogEntry } from '../../raft/message.js';
+import type { ConfChange } from '../../../raft/confchange/conf_change.js';
+import type { RawNode } from '../../../raft/raw_node.js';
+import type { ProposeResult } from '../../../raft/ready.js';
+import { EntryType, type LogEntry } from '../../../raft/message.js';
 import { Budget, type HostContext } from '../host_context.js';
 import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
 import type { Stopwatch } from '../turn/stopwatch.js';

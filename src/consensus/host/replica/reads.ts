@@ -1,7 +1,7 @@
 import type { HostContext } from '../host_context.js';
 import type { ReadFailure } from '../host.js';
-import { readFailedIndex, type ReadState } from '../../raft/ready.js';
-import type { RawNode } from '../../raft/raw_node.js';
+import { readFailedIndex, type ReadState } from '../../../raft/ready.js';
+import type { RawNode } from '../../../raft/raw_node.js';
 
 export type ReadDone = (failure: ReadFailure | null) => void;
 

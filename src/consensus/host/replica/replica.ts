@@ -1,6 +1,6 @@
-import type { LogEntry, Message, SnapshotMeta } from '../../raft/message.js';
-import type { RawNode } from '../../raft/raw_node.js';
-import type { Ready } from '../../raft/ready.js';
+import type { LogEntry, Message, SnapshotMeta } from '../../../raft/message.js';
+import type { RawNode } from '../../../raft/raw_node.js';
+import type { Ready } from '../../../raft/ready.js';
 import type { HeartbeatFlag } from '../../../net/wire/heartbeat_codec.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
 import type { Group, GroupSpec, StagedForInstall } from '../host.js';

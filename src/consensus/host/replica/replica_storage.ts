@@ -1,8 +1,8 @@
 import { assert } from '../../../base/assert.js';
 import { appendCompact } from '../../../base/short_list.js';
-import type { ConfState, LogEntry, HardState, SnapshotMeta } from '../../raft/message.js';
-import type { Ready } from '../../raft/ready.js';
-import type { EntriesUnavailable, RaftStorage } from '../../raft/storage.js';
+import type { ConfState, LogEntry, HardState, SnapshotMeta } from '../../../raft/message.js';
+import type { Ready } from '../../../raft/ready.js';
+import type { EntriesUnavailable, RaftStorage } from '../../../raft/storage.js';
 import { RaftLogError } from '../../log/log_error.js';
 import type { LogRecord } from '../../log/raft_log.js';
 import type { GroupLog } from '../../log/segmented_group.js';

@@ -1,4 +1,4 @@
-import type { Message, SnapshotMeta } from '../../raft/message.js';
+import type { Message, SnapshotMeta } from '../../../raft/message.js';
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../net/transport/transport.js';
 import type { StagedForInstall } from '../host.js';
 import { isRunning, type HostContext } from '../host_context.js';

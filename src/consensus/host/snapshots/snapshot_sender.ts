@@ -1,6 +1,6 @@
 import { markReached } from '../../../base/coverage_marks.js';
 import { isCorruptionError } from '../../../storage/engine.js';
-import type { Message } from '../../raft/message.js';
+import type { Message } from '../../../raft/message.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 

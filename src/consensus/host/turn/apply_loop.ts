@@ -2,7 +2,7 @@ import { assert, must } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { appendCompact } from '../../../base/short_list.js';
 import { isCorruptionError } from '../../../storage/engine.js';
-import { entriesBytes, type LogEntry, EntryType } from '../../raft/message.js';
+import { entriesBytes, type LogEntry, EntryType } from '../../../raft/message.js';
 import {
   decodeEntryPayload,
   decodeEntryStamp,

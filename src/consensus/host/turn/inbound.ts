@@ -1,4 +1,4 @@
-import { entriesBytes, isVoteRequest, MsgType, newMessage, type Message } from '../../raft/message.js';
+import { entriesBytes, isVoteRequest, MsgType, newMessage, type Message } from '../../../raft/message.js';
 import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_codec.js';
 import type { GroupMessage } from '../../../net/wire/raft_message_codec.js';
 import type {

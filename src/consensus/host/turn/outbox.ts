@@ -1,5 +1,5 @@
-import { memberIds } from '../../raft/confchange/conf_state.js';
-import { MsgType, type Message } from '../../raft/message.js';
+import { memberIds } from '../../../raft/confchange/conf_state.js';
+import { MsgType, type Message } from '../../../raft/message.js';
 import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_codec.js';
 import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';

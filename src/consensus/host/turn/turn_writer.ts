@@ -1,4 +1,4 @@
-import type { Ready } from '../../raft/ready.js';
+import type { Ready } from '../../../raft/ready.js';
 import type { LogRecord, LogWatcher } from '../../log/raft_log.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';

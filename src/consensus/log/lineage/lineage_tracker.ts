@@ -1,7 +1,7 @@
 import { markReached } from '../../../base/coverage_marks.js';
 import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
 import { currentRunId, judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
-import { type Lineage, OwnLineage, WitnessedLineages } from '../../../net/gen/skerry/v1/meta.js';
+import { type Lineage, OwnLineage, WitnessedLineages } from '../../../gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { displacedLogMs, logAdvanceMs, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';

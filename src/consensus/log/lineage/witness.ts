@@ -1,7 +1,7 @@
 import type { Runtime } from '../../../base/runtime.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { currentRunId, judgeLineage } from '../../../model/lineage.js';
-import type { Lineage } from '../../../net/gen/skerry/v1/meta.js';
+import type { Lineage } from '../../../gen/skerry/v1/meta.js';
 import { runAliveMs, witnessedHostsMax } from '../limits.js';
 
 interface WitnessRecord {

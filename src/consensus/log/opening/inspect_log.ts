@@ -1,9 +1,9 @@
 import { must } from '../../../base/assert.js';
 import { silentLogger } from '../../../base/logger.js';
 import { errorMessage } from '../../../base/thrown.js';
-import { AdminCommand } from '../../../net/gen/skerry/v1/kv.js';
-import { ConfChangeType, decodeConfChange } from '../../raft/confchange/conf_change.js';
-import { type LogEntry, EntryType } from '../../raft/message.js';
+import { AdminCommand } from '../../../gen/skerry/v1/kv.js';
+import { ConfChangeType, decodeConfChange } from '../../../raft/confchange/conf_change.js';
+import { type LogEntry, EntryType } from '../../../raft/message.js';
 import { type Command, decodeEntryPayload, decodeEntryStamp } from '../../../net/wire/entry_codec.js';
 import { decodeWriteCommand } from '../../../net/wire/write_codec.js';
 import { formatVersion, identityName, parseSegmentName, segmentName } from '../format.js';

@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.js';
 import type { Disk, DiskFile } from '../../../base/disk.js';
 import type { Logger } from '../../../base/logger.js';
-import { emptyBuffer } from '../../raft/message.js';
+import { emptyBuffer } from '../../../raft/message.js';
 import {
   decodeFrameFooter,
   decodeFrameHeader,

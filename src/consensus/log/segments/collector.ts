@@ -1,6 +1,6 @@
 import type { Logger } from '../../../base/logger.js';
 import type { Runtime } from '../../../base/runtime.js';
-import type { LogEntry } from '../../raft/message.js';
+import type { LogEntry } from '../../../raft/message.js';
 import { framesOffset } from '../format.js';
 import { collectorGroupsPerYield, collectorSlotsPerYield, collectorWindowBytes, groupRecordBytes } from '../limits.js';
 import type { LogWriter } from '../log_writer.js';

@@ -1,6 +1,6 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import { type ClientMutation, type OperationOptions, type RawTransaction, SkerryError } from '../../../client/index.js';
-import type { Enqueue } from '../../../net/gen/skerry/deno/v1/kv_connect.js';
+import type { Enqueue } from '../../../gen/skerry/deno/v1/kv_connect.js';
 import { applyMutation, type DenoMutation, type DenoRow } from './mutations.js';
 import { enqueueMutations, unusedKey } from './queue_rows.js';
 import { observeRevisions, type Source } from './snapshot_read.js';

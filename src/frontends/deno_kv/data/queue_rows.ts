@@ -2,7 +2,7 @@ import { codecs } from '../../../client/kv/codecs.js';
 import type { ClientMutation } from '../../../client/core/mutations.js';
 import type { MessageFormat } from '../../../client/recipes/queue/queue_consumer.js';
 import { newMessageId, QueueLayout } from '../../../client/recipes/queue/queue_layout.js';
-import { Enqueue } from '../../../net/gen/skerry/deno/v1/kv_connect.js';
+import { Enqueue } from '../../../gen/skerry/deno/v1/kv_connect.js';
 import { denoLeasedDeadline, denoMessagesPrefix } from '../../../net/wire/frontend_rows.js';
 import { encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { denoNotificationKeys } from '../limits.js';

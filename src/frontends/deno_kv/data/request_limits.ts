@@ -1,4 +1,4 @@
-import type { Enqueue } from '../../../net/gen/skerry/deno/v1/kv_connect.js';
+import type { Enqueue } from '../../../gen/skerry/deno/v1/kv_connect.js';
 import * as limits from '../limits.js';
 import type { DenoWrite } from './atomic_write.js';
 import type { ReadRange } from './snapshot_read.js';

@@ -1,4 +1,4 @@
-import type { Enqueue } from '../../../net/gen/skerry/deno/v1/kv_connect.js';
+import type { Enqueue } from '../../../gen/skerry/deno/v1/kv_connect.js';
 import type { DenoWrite, DenoWriteResult } from '../data/atomic_write.js';
 import type { DenoMutation } from '../data/mutations.js';
 import { DenoKvError, parseVersionstamp, versionstampText } from '../data/values.js';

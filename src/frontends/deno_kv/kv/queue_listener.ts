@@ -3,7 +3,7 @@ import { toError } from '../../../base/thrown.js';
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
 import { codecs } from '../../../client/index.js';
 import { QueueConsumer } from '../../../client/recipes/queue/queue_consumer.js';
-import type { Enqueue } from '../../../net/gen/skerry/deno/v1/kv_connect.js';
+import type { Enqueue } from '../../../gen/skerry/deno/v1/kv_connect.js';
 import { denoMessageFormat, denoQueueLayout } from '../data/queue_rows.js';
 import { handledMessagesMax, messageLeaseMs } from '../limits.js';
 

@@ -1,5 +1,5 @@
 import { Metadata, type status, type StatusObject } from '@grpc/grpc-js';
-import { ErrorInfo, RetryInfo, Status } from '../../gen/google/rpc/status_details.js';
+import { ErrorInfo, RetryInfo, Status } from '../../../gen/google/rpc/status_details.js';
 import { encodeGenerated } from '../../wire/generated_messages.js';
 
 const typePrefix = 'type.googleapis.com/google.rpc.';

@@ -5,7 +5,7 @@ import { profileMsMax } from '../../../base/limits.js';
 import { realTimers } from '../../../base/real_time.js';
 import { errorMessage } from '../../../base/thrown.js';
 import { failedPrecondition, type TypedError } from '../../../model/wire_errors.js';
-import { type InspectRequest, InspectResponse } from '../../gen/skerry/v1/debug.js';
+import { type InspectRequest, InspectResponse } from '../../../gen/skerry/v1/debug.js';
 
 /** V8 has one profiler per thread, even if the process runs several servers. */
 let isProfiling = false;

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { GetClusterStatusResponse } from '../../../net/gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { exitCodes } from '../command_errors.js';
 import { describePartitioning, keyspaceViews } from './keyspace_command.js';

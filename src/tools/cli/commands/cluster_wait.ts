@@ -2,7 +2,7 @@ import { setTimeout } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { plural } from '../../../base/plural.js';
 import type { AdminClient } from '../../../client/index.js';
-import { StoreState } from '../../../net/gen/skerry/v1/meta.js';
+import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, milliseconds } from '../command_context.js';
 import { chooseExitCode, CommandError, describeError, exitCodes } from '../command_errors.js';
 import { memberLagEntriesMax, replicationPollMs, replicationStablePolls, replicationWaitMsDefault } from '../limits.js';

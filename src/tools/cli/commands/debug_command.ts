@@ -6,7 +6,7 @@ import { profileMsMax } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
 import type { AdminClient } from '../../../client/index.js';
-import { StoreState } from '../../../net/gen/skerry/v1/meta.js';
+import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { inspectionsAtOnceMax } from '../limits.js';

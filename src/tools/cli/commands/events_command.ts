@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 import { eventKinds } from '../../../model/event_kinds.js';
-import type { ClusterEvent } from '../../../net/gen/skerry/v1/admin.js';
+import type { ClusterEvent } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, duration, wholeNumber } from '../command_context.js';
 import { type Column, message, printRows, wantsJson } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { Command } from 'commander';
-import type { GetClusterStatusResponse, PlacementPolicy } from '../../../net/gen/skerry/v1/admin.js';
-import { type Keyspace, KeyspaceState, Partitioning } from '../../../net/gen/skerry/v1/meta.js';
+import type { GetClusterStatusResponse, PlacementPolicy } from '../../../gen/skerry/v1/admin.js';
+import { type Keyspace, KeyspaceState, Partitioning } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument } from '../key_arguments.js';

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { parseSize } from '../../../base/size_text.js';
-import type { KeyspaceLimitsStatus } from '../../../net/gen/skerry/v1/admin.js';
+import type { KeyspaceLimitsStatus } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { formatSize, type Column, printOne } from '../output.js';

@@ -3,7 +3,7 @@ import type { MirrorState } from '../../../client/core/history/mirror_access.js'
 import { KeyspaceClient } from '../../../client/core/keyspace_client.js';
 import { AdminClient, type ConnectOptions, MetaClient, SkerryError } from '../../../client/index.js';
 import { describePeer, isStandby } from '../../../model/mirror_state.js';
-import { type MirrorRecord, MirrorRole } from '../../../net/gen/skerry/v1/mirror.js';
+import { type MirrorRecord, MirrorRole } from '../../../gen/skerry/v1/mirror.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import { compareSettings, type Difference } from '../../mirror/copy_settings.js';
 import { takeoverMs } from '../../mirror/limits.js';

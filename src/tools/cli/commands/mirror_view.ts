@@ -1,5 +1,5 @@
 import { describePeer } from '../../../model/mirror_state.js';
-import { type KeyspaceMirror, MirrorRole } from '../../../net/gen/skerry/v1/mirror.js';
+import { type KeyspaceMirror, MirrorRole } from '../../../gen/skerry/v1/mirror.js';
 import { enumName } from '../output.js';
 
 /** The part that a keyspace has in mirroring, or null for an ordinary one. */

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { type Operator, OperatorState } from '../../../net/gen/skerry/v1/admin.js';
+import { type Operator, OperatorState } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { type Column, enumName, printRows } from '../output.js';
 

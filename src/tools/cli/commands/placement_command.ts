@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { MemberRole, type MemberStatus } from '../../../net/gen/skerry/v1/members.js';
+import { MemberRole, type MemberStatus } from '../../../gen/skerry/v1/members.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { type Column, message, enumName, printJson, printRows, wantsJson } from '../output.js';
 

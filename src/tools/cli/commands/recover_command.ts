@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import type { Keyspace } from '../../../net/gen/skerry/v1/meta.js';
-import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../../../net/gen/skerry/v1/recover.js';
+import type { Keyspace } from '../../../gen/skerry/v1/meta.js';
+import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../../../gen/skerry/v1/recover.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';

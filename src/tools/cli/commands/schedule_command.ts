@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { Schedule } from '../../../net/gen/skerry/v1/admin.js';
+import type { Schedule } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { printRows, type Column } from '../output.js';
 

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander';
-import type { ClusterSetting } from '../../../net/gen/skerry/v1/admin.js';
+import type { ClusterSetting } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { type Column, printRows } from '../output.js';
 

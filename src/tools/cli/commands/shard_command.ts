@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import type { Operator } from '../../../net/gen/skerry/v1/admin.js';
+import type { Operator } from '../../../gen/skerry/v1/admin.js';
 import type { AdminClient } from '../../../client/index.js';
 import { textToBytes } from '../byte_text.js';
 import { parseKeyArgument } from '../key_arguments.js';

@@ -1,7 +1,7 @@
 import { Command, Option } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import type { ReplicaCheck, VerifyShardResponse } from '../../../net/gen/skerry/v1/admin.js';
-import { ReplicaCheckState, VerifyOutcome } from '../../../net/gen/skerry/v1/admin.js';
+import type { ReplicaCheck, VerifyShardResponse } from '../../../gen/skerry/v1/admin.js';
+import { ReplicaCheckState, VerifyOutcome } from '../../../gen/skerry/v1/admin.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
 import { wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';

@@ -1,6 +1,6 @@
 import { formatKey } from '../../../model/text_form/keys.js';
-import type { ShardStatus } from '../../../net/gen/skerry/v1/admin.js';
-import { Partitioning, ReplicaRole } from '../../../net/gen/skerry/v1/meta.js';
+import type { ShardStatus } from '../../../gen/skerry/v1/admin.js';
+import { Partitioning, ReplicaRole } from '../../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
 import { formatRate, formatSize, type Column, enumName } from '../output.js';
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { noPhases, phasesInMs } from '../../../model/request_phases.js';
-import type { SlowRequest } from '../../../net/gen/skerry/v1/activity.js';
+import type { SlowRequest } from '../../../gen/skerry/v1/activity.js';
 import { adminCommand, wholeNumber } from '../command_context.js';
 import { type Column, message, printRows, wantsJson } from '../output.js';
 import { addFilterOptions, type FilterFlags, formatMs, keyCell, keyView, toFilter } from './activity_text.js';

@@ -1,8 +1,8 @@
 import { setTimeout } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import type { GetDrainResponse } from '../../../net/gen/skerry/v1/admin.js';
-import { type Store, StoreState } from '../../../net/gen/skerry/v1/meta.js';
+import type { GetDrainResponse } from '../../../gen/skerry/v1/admin.js';
+import { type Store, StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun } from '../command_context.js';
 import { plural } from '../../../base/plural.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';

@@ -3,7 +3,7 @@ import { Command, Option } from 'commander';
 import type { LocationOptions } from '../../backup/open_target.js';
 import { serverSideEncryptions } from '../../backup/s3_target.js';
 import { nodeRuntime } from '../../../base/node_runtime.js';
-import { Partitioning } from '../../../net/gen/skerry/v1/meta.js';
+import { Partitioning } from '../../../gen/skerry/v1/meta.js';
 import type { SalvageReport } from '../../salvage/index.js';
 import { SalvageError, type SalvageErrorCode } from '../../salvage/salvage_error.js';
 import { CommandError, exitCodes } from '../command_errors.js';

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { escapeUnprintable } from '../../../model/text_form/literals.js';
 import { type AdminClient, SkerryError } from '../../../client/index.js';
-import { ActivityOrder, RequestRates } from '../../../net/gen/skerry/v1/activity.js';
+import { ActivityOrder, RequestRates } from '../../../gen/skerry/v1/activity.js';
 import { adminCommand, wholeNumber } from '../command_context.js';
 import { describeError } from '../command_errors.js';
 import { formatSize, type Column, formatRate, print, table, wantsJson, writeRaw } from '../output.js';

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { initialClusterVersion, supportedVersions, versionHoldKey } from '../../../model/cluster_version.js';
-import type { GetClusterStatusResponse } from '../../../net/gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, metadataCommand, withMeta } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { print } from '../output.js';

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import type { Decision } from '../../../net/gen/skerry/v1/admin.js';
+import type { Decision } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand } from '../command_context.js';
 import { printRows, type Column } from '../output.js';
 

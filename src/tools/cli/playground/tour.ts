@@ -1,6 +1,6 @@
 import { type AdminClient, SkerryClient, SkerryError } from '../../../client/index.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
-import { OperatorState } from '../../../net/gen/skerry/v1/admin.js';
+import { OperatorState } from '../../../gen/skerry/v1/admin.js';
 import { clusterText, clusterView } from '../commands/cluster_command.js';
 import { ProgressBar, write } from '../output.js';
 import { shardView, type ShardView } from '../commands/shard_view.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Permission } from '../../../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../../../src/gen/skerry/v1/access.js';
 import { startCluster } from '../../../../src/testing/index.js';
 import { GuardedWorld } from '../../../access/support/guarded_world.js';
 import { assertMatch, assertRejects } from '../../../support/assertions.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { Kv, LoggedChange } from '../../../../src/client/index.js';
-import { VerifyOutcome } from '../../../../src/net/gen/skerry/v1/admin.js';
+import { VerifyOutcome } from '../../../../src/gen/skerry/v1/admin.js';
 import { revisionText } from '../../../../src/net/wire/row_codec.js';
 import { streamRange } from '../../../../store/history/log_rows.js';
 import { holdsMax } from '../../../../store/history/limits.js';

@@ -6,7 +6,7 @@ import { Session } from '../../../../src/client/core/router/session.js';
 import { LockReleaser } from '../../../../src/client/core/transactions/lock_releaser.js';
 import type { TransactionPort } from '../../../../src/client/core/transactions/steps.js';
 import { CommitOperation } from '../../../../src/client/core/transactions/commit_operation.js';
-import { TransactionStep } from '../../../../src/net/gen/skerry/v1/kv.js';
+import { TransactionStep } from '../../../../src/gen/skerry/v1/kv.js';
 import { decodeWriteCommand, encodeWriteResult, type Mutation, ResultKind } from '../../../../src/net/wire/kv_codec.js';
 
 const set = (key: string): Mutation => ({ kind: 'set', key: Buffer.from(key), value: Buffer.from('1') });

@@ -10,7 +10,7 @@ import { GatewayCall } from '../../../../src/frontends/gateway/gateway_call.js';
 import { KeyspacePool } from '../../../../src/frontends/gateway/keyspace_pool.js';
 import { write } from '../../../../src/frontends/gateway/writes.js';
 import { OpenStreams } from '../../../../src/frontends/shared/index.js';
-import { WriteRequest } from '../../../../src/net/gen/skerry/gateway/v1/gateway.js';
+import { WriteRequest } from '../../../../src/gen/skerry/gateway/v1/gateway.js';
 import { hasAllRounds } from '../../../support/rounds.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { times } from './support.js';

@@ -2,7 +2,7 @@ import { EventEmitter, once } from 'node:events';
 import { nodeRuntime } from '../../../../src/base/node_runtime.js';
 import { silentLogger, type Logger } from '../../../../src/base/logger.js';
 import type { Runtime } from '../../../../src/base/runtime.js';
-import { MsgType, newMessage, type Message } from '../../../../src/consensus/raft/message.js';
+import { MsgType, newMessage, type Message } from '../../../../src/raft/message.js';
 import { startGrpcServer, type GrpcServer } from '../../../../src/net/transport/port/grpc_server.js';
 import { TcpTransport } from '../../../../src/net/transport/frames/tcp_transport.js';
 import type {

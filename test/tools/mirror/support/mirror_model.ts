@@ -3,7 +3,7 @@ import { Prng } from '../../../../src/base/prng.js';
 import { isMirrorRejection } from '../../../../src/client/core/history/mirror_access.js';
 import { SkerryError } from '../../../../src/client/index.js';
 import { isStandby, isWritable } from '../../../../src/model/mirror_state.js';
-import { type MirrorRecord, MirrorRole } from '../../../../src/net/gen/skerry/v1/mirror.js';
+import { type MirrorRecord, MirrorRole } from '../../../../src/gen/skerry/v1/mirror.js';
 import { VirtualClock } from '../../../../src/testing/simulated/virtual_runtime.js';
 import { runMirror } from '../../../../src/tools/mirror/mirror.js';
 import { forcePromotion, type Promotion, switchOver } from '../../../../src/tools/mirror/promote.js';

@@ -2,7 +2,7 @@ import type { Test } from 'tap';
 import type { MirrorState } from '../../../../src/client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
 import type { ClientMutation, CreateKeyspaceOptions, Kv } from '../../../../src/client/index.js';
-import { MirrorRole } from '../../../../src/net/gen/skerry/v1/mirror.js';
+import { MirrorRole } from '../../../../src/gen/skerry/v1/mirror.js';
 import type { TestCluster } from '../../../../src/testing/index.js';
 import type { BackupCluster } from '../../../../src/tools/backup/backup_cluster.js';
 import { type MirrorOptions, runMirror } from '../../../../src/tools/mirror/mirror.js';
