@@ -79,7 +79,8 @@ t.test('the examples in the documentation', async (t) => {
           .split('\n');
         const runnable = lines.filter((line) => !/move-replica|why|policy|drain|access require/.test(line));
         t.ok(runnable.length > 4, 'most of it');
-        const { code, stdout, stderr } = await run('sh', ['-ec', runnable.join('\n').replaceAll(launcher, skerry)]);
+        const commands = runnable.map((line) => line.replace(/^(?:npm exec -- )?skerry(?= )/, () => skerry));
+        const { code, stdout, stderr } = await run('sh', ['-ec', commands.join('\n')]);
         t.equal(code, 0, stderr);
         t.match(stdout.toString(), /^hello/);
       },
