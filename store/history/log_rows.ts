@@ -1,3 +1,4 @@
+import { assert } from '../../src/base/assert.js';
 import { inRange, type KeySpan, rangesOverlap } from '../../src/model/encoded_key.js';
 import { readU64, writeU64 } from '../../src/base/uint64.js';
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
@@ -98,6 +99,7 @@ export class ChangeLogWriter implements ChangeListener {
     const dataKey = isRange ? change.start : change.key;
     const keyspaceId = readKeyspaceId(dataKey);
     const order = 2 * change.rangesBefore + (isRange ? 1 : 0);
+    assert(order <= 0xff, 'the range deletions of one write fit into the order byte');
     const key = logKey(keyspaceId, shardId, change.revision, order, toEncodedKey(dataKey));
     // The log is only ever scanned, so it must not displace values from the cache.
     const { keep } = batch;

@@ -1,3 +1,4 @@
+import { assert } from '../../src/base/assert.js';
 import {
   endOfPrefix,
   hasPrefix,
@@ -70,6 +71,10 @@ export async function readChanges(
   const isWithinRevision = cut !== null && !rows.some(({ key }) => readRowRevision(key) <= resolved);
   rows = rows.filter(({ key }) => (isWithinRevision ? compareRows(key, cut) <= 0 : readRowRevision(key) <= resolved));
   let changes = rows.map((row) => decodeChange(row, query));
+  assert(
+    changes.every(({ revision }, at) => revision >= (changes[at - 1]?.revision ?? after + 1) && revision <= query.upTo),
+    'INV-70: a page has the changes between the cursor and the resolved revision, in order',
+  );
   if (partitioning === partitioningHash && query.prefix.length > 0) {
     changes = changes.flatMap((change) => narrowToPrefix(change, query.prefix) ?? []);
   }

@@ -1,3 +1,4 @@
+import { assert } from '../../src/base/assert.js';
 import { historyStepMs, holdTtlMsMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/storage/keys.js';
 import {
@@ -71,7 +72,12 @@ export function applyHistoryCommand(
   holds = holds.map((hold) => ({ ...hold, expiresAtMs: Math.min(hold.expiresAtMs, nowMs + holdTtlMsMax) }));
   history = advanceMarks({ ...history, holds }, nowMs, revision);
   const retained = history.retainMs > 0 ? history.agedUpTo : revision;
-  return dropChanges(history, Math.min(retained, ...holds.map(({ keepAfter }) => keepAfter)));
+  const after = dropChanges(history, Math.min(retained, ...holds.map(({ keepAfter }) => keepAfter)));
+  assert(
+    after.logFrom === history.logFrom || holds.every(({ keepAfter }) => after.logFrom <= keepAfter),
+    'INV-71: retention drops no change that a hold keeps',
+  );
+  return after;
 }
 
 /** Whether a HistoryCommand would change anything. It stays false for an idle shard, which can hibernate. */
@@ -153,7 +159,12 @@ export function mergeHistories(target: MergedShard, source: MergedShard): ShardH
     ownAfter,
     inherited: [...streams.values()],
   };
-  return dropChanges(merged, theirs.logFrom);
+  const history = dropChanges(merged, theirs.logFrom);
+  assert(
+    history.logFrom >= Math.max(ours.logFrom, theirs.logFrom),
+    'INV-71: a merged log begins where both are complete',
+  );
+  return history;
 }
 
 function thinMarks(marks: ShardHistory['marks']): ShardHistory['marks'] {

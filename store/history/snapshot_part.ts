@@ -1,3 +1,4 @@
+import { assert } from '../../src/base/assert.js';
 import { hasPrefix, inRange, type KeySpan, keyAfter } from '../../src/model/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
 import type { EngineView } from '../../src/storage/engine.js';
@@ -78,6 +79,7 @@ export class SnapshotPart implements ChangeListener {
 
   changed(change: AppliedChange): void {
     if (change.kind === 'internal' || change.kind === 'expire') return;
+    assert(this.state === 'collecting', 'a part that is sealed or lost receives no changes');
     const { revision } = change;
     const key = Buffer.from(change.kind === 'deleteRange' ? change.start : change.key);
     const row = change.kind === 'set' ? Buffer.concat([change.head, change.value]) : null;
@@ -110,6 +112,7 @@ export class SnapshotPart implements ChangeListener {
 
   /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
   async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey'>> {
+    assert(this.state === 'sealed', 'INV-70: a part is read only once its revision is resolved');
     const { prefix, limit, keysOnly } = request;
     const requested = this.#keys.scanRange({ startKey: request.startKey, endKey: request.endKey });
     const { start } = requested;
@@ -165,5 +168,6 @@ export class SnapshotPart implements ChangeListener {
   #charge(bytes: number): void {
     this.#bytes += bytes;
     this.#budget.bytes += bytes;
+    assert(this.#bytes >= 0 && this.#budget.bytes >= this.#bytes, 'the budget counts the bytes of every part');
   }
 }

@@ -120,6 +120,7 @@ export function prepare(
 export function recordCommit(step: CommitStep, key: Buffer, revision: number, target: StepTarget): void {
   const { id, keys, span, latest } = step;
   assert(revision > latest, 'a transaction commits above the revisions of its locks');
+  assert(!target.rollbacks.has(id, revision), 'INV-49: a transaction that was rolled back never commits');
   if (keys.length === 0 && span === undefined) return;
   const record = { id, revision, keys: keys.map((one) => Buffer.from(one)) };
   target.writeLocks(key, target.locks.record(key, span === undefined ? record : { ...record, span: copyRange(span) }));

@@ -1,3 +1,4 @@
+import { assert } from '../../base/assert.js';
 import { mutationBytes } from '../../client/core/mutations.js';
 import type { LogBatch, LoggedChange } from '../../client/index.js';
 import { transactionBytesMax, transactionKeysMax } from '../../client/limits.js';
@@ -95,7 +96,10 @@ class ChangeApplier {
 
   async apply({ changes, resolved }: LogBatch): Promise<void> {
     this.#lineage = extendLineage(this.#lineage, { changes, resolved });
+    let previous = this.#claim.record.cursor;
     for (const { revision, group } of groupByRevision(changes)) {
+      assert(revision > previous && revision <= resolved, 'INV-72: a standby applies whole revisions once, in order');
+      previous = revision;
       const mutations = new MutationSet();
       const records = toRecords(group);
       for (const record of records) if (!('key' in record)) await this.#deleteRange(record, revision, mutations);

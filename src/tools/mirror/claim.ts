@@ -1,3 +1,4 @@
+import { assert } from '../../base/assert.js';
 import type { TimerHandle } from '../../base/runtime.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
@@ -5,7 +6,7 @@ import { firstShard, type MirrorState } from '../../client/core/history/mirror_a
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { mutationBytes } from '../../client/core/mutations.js';
 import { fencedReason } from '../../model/mirror_state.js';
-import { type MirrorClaim, MirrorRecord } from '../../gen/skerry/v1/mirror.js';
+import { type MirrorClaim, MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import { batchBytesMax, batchKeysMax, copyWritesMax, heartbeatMs, requestTimeoutMs, writeTimeoutMs } from './limits.js';
 
@@ -80,6 +81,7 @@ export class KeyspaceClaim {
 
   /** Applies mutations of distinct keys without atomicity. Their revisions will be above `after`. */
   async writeUnordered(mutations: Iterable<Mutation>, after: number): Promise<void> {
+    assert(this.#record.role !== MirrorRole.STANDBY, 'INV-72: a standby that can be read changes only in transactions');
     await forEachBounded(this.#divide(mutations), copyWritesMax, async (batch) => {
       await this.client.mirror.write({ mutations: batch, after }, this.options);
     });
