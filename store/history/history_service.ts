@@ -11,7 +11,6 @@ import {
   keyNotInShard,
   permissionDenied,
   serverIsBusy,
-  shardNotFound,
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
@@ -29,9 +28,8 @@ import { checkSpan } from '../kv/kv_checks.js';
 import type { ShardRead } from '../kv/fetch_queue.js';
 import type { ShardOperation } from '../kv/shard_operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
-import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';
+import { droppedError, epochError, leaderError, unreadableError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
-import { checkComplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -208,8 +206,8 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       existing ??= waitsForLocks ? writeLocksIn(machine, op) : [];
       const lock = existing.find((one) => machine.locks.has(one));
       // Snapshots and feeds begin with the request that waits for locks.
-      const incomplete = waitsForLocks ? checkComplete(machine.state.mirror) : null;
-      if (incomplete !== null) call.fail(incomplete);
+      const obstacle = waitsForLocks ? machine.findReadObstacle() : null;
+      if (obstacle !== null) call.fail(unreadableError(machine, obstacle));
       else if (lock === undefined) this.#respond(call, op);
       else batcher.waitForLock(read, lock);
     };
@@ -367,9 +365,9 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
   /** Returns the error if the replica no longer has the keys for which the request was admitted. */
   #checkShard({ machine }: KvCall, { version }: HistoryRequest): TypedError | null {
     const { replicas } = this.#options;
-    if (replicas.machine(machine.shardId) !== machine || machine.phase !== 'normal')
-      return shardNotFound(machine.shardId);
-    if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
+    const obstacle = replicas.machine(machine.shardId) === machine ? machine.findReadObstacle() : 'absent';
+    // A mirror reads and changes the state of a standby during its copy.
+    if (obstacle !== null && obstacle !== 'incomplete') return unreadableError(machine, obstacle);
     return getEpoch(machine.shard).version === version ? null : epochError(replicas, machine);
   }
 
@@ -422,12 +420,17 @@ function checkHoldId(id: string): TypedError | null {
 }
 
 /** Returns the error if the shard's log does not have every change above a revision. */
-function checkLog({ state: { history, mirror }, shardId }: ShardStateMachine, after: number): TypedError | null {
+function checkLog(machine: ShardStateMachine, after: number): TypedError | null {
+  const { shardId } = machine;
+  const { history } = machine.state;
   if (history === null) {
     const remedy = 'turn it on with `skerry keyspace history set NAME --retain 24h`';
     return failedPrecondition('HISTORY_OFF', `shard ${shardId} keeps no history of its changes: ${remedy}`);
   }
-  if (after >= history.logFrom) return checkComplete(mirror);
+  if (after >= history.logFrom) {
+    const obstacle = machine.findReadObstacle();
+    return obstacle === null ? null : unreadableError(machine, obstacle);
+  }
   const problem = `the changes after ${formatRevisionTime(after)} are no longer available`;
   const window = `the history of shard ${shardId} begins at ${formatRevisionTime(history.logFrom)}`;
   return failedPrecondition('CURSOR_EXPIRED', `${problem}; ${window}: start again from a snapshot`);

@@ -6,18 +6,18 @@ import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } f
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { EngineError, type EngineView, isCorruptionError } from '../../src/storage/engine.js';
 import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
-import { encodeErrorResult, ResultKind, type WireOp } from '../../src/net/wire/kv_codec.js';
+import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { generatedBytesMax } from '../../src/net/wire/limits.js';
 import { encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
 import { authorizeScan } from '../access/key_authorization.js';
 import type { Caller } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
 import { checkSpan } from '../kv/kv_checks.js';
+import type { KeyspaceOperation } from '../kv/shard_operation.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs } from '../limits.js';
-import { isIncomplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { tryDecode as tryDecode } from '../shard/own_proposals.js';
+import { tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
 import { checkHistoryVersion } from './history_service.js';
 import { readSnapshotsMax, snapshotCatchUpPollMs, snapshotCatchUpMs, snapshotPagesInFlightMax } from './limits.js';
@@ -38,6 +38,11 @@ interface OpenSnapshot {
   readonly idle: DeadlineEntry;
 }
 
+interface SnapshotRequest {
+  readonly op: ReadSnapshotOp;
+  readonly span: KeySpan & { readonly prefix: Buffer };
+}
+
 type Outcome = Partial<ReadSnapshotResult> | TypedError;
 
 /**
@@ -45,7 +50,8 @@ type Outcome = Partial<ReadSnapshotResult> | TypedError;
  * the protocol). A snapshot has one engine view for all of its replicas here, whether they lead or follow.
  * Once it is sealed, it does not depend on them any more, so splits, merges and moves do not affect it.
  */
-export class ReadSnapshots {
+export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
+  readonly resultKind = ResultKind.readSnapshot;
   readonly #options: ReadSnapshotsOptions;
   /** By user, keyspace and id, so that no user can reach the snapshot of another. */
   readonly #open = new Map<string, OpenSnapshot>();
@@ -60,37 +66,34 @@ export class ReadSnapshots {
     return this.#open.size;
   }
 
-  /** Starts an operation, or returns the reason why it is rejected. */
-  execute(op: WireOp, caller: Caller, permissions: Permissions | null): TypedError | null {
-    const { admission } = this.#options;
-    const decoded = op.body.length > generatedBytesMax ? undefined : tryDecode(ReadSnapshotOp, op.body);
-    if (decoded === undefined) return invalidArgument('op', 'MALFORMED', 'the snapshot request is malformed');
-    const { keyspaceId, snapshotId } = decoded;
-    if (permissions?.forKeyspace(keyspaceId).read.isEmpty === true)
-      return permissionDenied(permissions.user, 'read', keyspaceId);
-    const span = {
-      startKey: asBuffer(decoded.startKey),
-      endKey: asBuffer(decoded.endKey),
-      prefix: asBuffer(decoded.prefix),
-    };
-    const invalid = checkHistoryVersion(this.#options) ?? checkSpan(span);
-    if (invalid !== null) return invalid;
-    const limit = admission.admit(caller.load, op.shardId, op.body.length);
-    if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
-    const name = `${permissions?.userNumber ?? ''}/${keyspaceId}/${snapshotId}`;
-    void this.#run(name, decoded, span, caller, permissions)
-      .catch((error: unknown) => this.#readFailedError(name, error))
-      .then((outcome) => {
-        admission.release(caller.load, op.shardId, op.body.length);
-        if ('message' in outcome) caller.respond(op, ResultKind.error, encodeErrorResult(outcome));
-        else
-          caller.respond(
-            op,
-            ResultKind.readSnapshot,
-            encodeGenerated(ReadSnapshotResult, { ...ReadSnapshotResult.create(), ...outcome }),
-          );
-      });
-    return null;
+  decode({ body }: WireOp): SnapshotRequest {
+    const op = body.length > generatedBytesMax ? undefined : tryDecode(ReadSnapshotOp, body);
+    if (op === undefined) throw new WireError('the snapshot request is malformed');
+    return { op, span: { startKey: asBuffer(op.startKey), endKey: asBuffer(op.endKey), prefix: asBuffer(op.prefix) } };
+  }
+
+  /** Each page is authorized again for its keys, when its shard is known. */
+  authorize({ op: { keyspaceId } }: SnapshotRequest, permissions: Permissions): TypedError | null {
+    return permissions.forKeyspace(keyspaceId).read.isEmpty
+      ? permissionDenied(permissions.user, 'read', keyspaceId)
+      : null;
+  }
+
+  validate({ span }: SnapshotRequest): TypedError | null {
+    return checkHistoryVersion(this.#options) ?? checkSpan(span);
+  }
+
+  async run(
+    { op, span }: SnapshotRequest,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): Promise<Buffer | TypedError> {
+    const name = `${permissions?.userNumber ?? ''}/${op.keyspaceId}/${op.snapshotId}`;
+    const outcome = await this.#dispatch(name, op, span, caller, permissions).catch((error: unknown) =>
+      this.#readFailedError(name, error),
+    );
+    if ('message' in outcome) return outcome;
+    return encodeGenerated(ReadSnapshotResult, { ...ReadSnapshotResult.create(), ...outcome });
   }
 
   /** Closes all snapshots, and resolves when their views are closed. */
@@ -98,10 +101,10 @@ export class ReadSnapshots {
     await Promise.all([...this.#open.keys()].map((name) => this.#close(name)));
   }
 
-  async #run(
+  async #dispatch(
     name: string,
     { request, keyspaceId, keysOnly }: ReadSnapshotOp,
-    span: KeySpan & { readonly prefix: Buffer },
+    span: SnapshotRequest['span'],
     caller: Caller,
     permissions: Permissions | null,
   ): Promise<Outcome> {
@@ -134,7 +137,7 @@ export class ReadSnapshots {
     const machines = replicas.ranges
       .overlapping(keyspaceId, span.startKey, span.endKey, Infinity)
       .flatMap(({ shardId }) => replicas.machine(shardId) ?? [])
-      .filter(({ phase, state }) => phase === 'normal' && !isIncomplete(state.mirror));
+      .filter((machine) => machine.findReadObstacle() === null);
     this.#open.set(name, {
       view,
       parts: machines.map((machine) => new SnapshotPart(machine, span, this.#budget)),

@@ -13,7 +13,6 @@ import {
 } from '../../src/net/wire/kv_codec.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { fetchBytesMax } from '../limits.js';
-import { isIncomplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import { proposeWrite } from '../shard/own_proposals.js';
@@ -98,7 +97,7 @@ export class KvReads {
    * Returns the rows for the fast path, or null if it does not apply. The buffers must be used immediately.
    */
   cachedRows(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
-    if (machine.phase !== 'normal' || isIncomplete(machine.state.mirror)) return null;
+    if (machine.findReadObstacle() !== null) return null;
     const horizon = this.#proveBound(op, machine, group);
     if (op.consistency !== Consistency.STALE && horizon === undefined && !group.readsNow()) return null;
     const found = this.#replicas.engine.getNow(engineKeys, fetchBytesMax);
@@ -157,8 +156,7 @@ export class KvReads {
     const { op, machine } = call;
     const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
-      machine.phase === 'normal' &&
-      !isIncomplete(machine.state.mirror) &&
+      machine.findReadObstacle() === null &&
       getEpoch(machine.shard).version === getEpoch(shard).version &&
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;

@@ -7,14 +7,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import {
-  decodeOp,
-  encodeErrorResult,
-  encodeResult,
-  OpKind,
-  ResultKind,
-  type WireOp,
-} from '../../src/net/wire/kv_codec.js';
+import { decodeOp, encodeErrorResult, encodeResult, ResultKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess, Requester } from '../access/store_access.js';
 import type { AuditRecords } from '../activity/audit_records.js';
 import type { RequestMeter } from '../activity/request_meter.js';
@@ -104,7 +97,7 @@ export class KvService {
     this.deadlines = new DeadlineWheel(runtime);
     this.reservations = new Reservations(runtime, this.deadlines, ({ machine, group }, encodedKey) => {
       const key = machine.shardKeys.fromEncoded(encodedKey);
-      if (machine.isMerging || !machine.shardKeys.contains(key)) return null;
+      if (!machine.shardKeys.contains(key)) return null;
       return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
     });
     this.#batcher = new ReadBatcher(replicas, options.meter.engineReads, options.fatal);
@@ -123,6 +116,7 @@ export class KvService {
       watches,
       batcher,
       history: this.history,
+      readSnapshots: this.readSnapshots,
       reads: this.#reads,
       writes: new KvWrites({ runtime, replicas, context: this, batcher, fatal: options.fatal }),
       isDiskFull: () => this.diskFull,
@@ -163,17 +157,7 @@ export class KvService {
    * undefined if the read needs a regular operation.
    */
   getNow(keyspaceId: number, userKey: Buffer): Buffer | null | undefined {
-    const shardId = this.stopping ? 0 : this.findShard(keyspaceId, userKey);
-    const machine = this.#replicas.machine(shardId);
-    const group = this.#replicas.group(shardId);
-    if (machine === undefined || group?.isLeader() !== true || machine.isMerging) return undefined;
-    const engineKey = machine.shardKeys.engineKey(userKey);
-    if (!machine.shardKeys.contains(engineKey)) return undefined;
-    const limiter = this.limiters.find(keyspaceId);
-    if (limiter?.hasCapacity === false) return undefined;
-    const row = this.#reads.cachedRows(linearizableGet, machine, group, [engineKey])?.[0];
-    if (row !== undefined) limiter?.charge(1);
-    return row;
+    return this.stopping ? undefined : this.#pipeline.getNow(this.findShard(keyspaceId, userKey), userKey);
   }
 
   /**
@@ -216,7 +200,6 @@ export class KvService {
     if (this.stopping) return serverIsBusy('stopping', busyRetryAfterMs);
     const { error, permissions } = this.#access.admit(caller);
     if (error !== undefined) return error;
-    if (op.kind === OpKind.readSnapshot) return this.readSnapshots.execute(op, caller, permissions);
     return this.#pipeline.execute(op, caller, permissions);
   }
 }

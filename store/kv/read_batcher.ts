@@ -9,14 +9,13 @@ import { OpKind } from '../../src/net/wire/kv_codec.js';
 import { rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
 import type { EngineReadTimer } from '../activity/engine_read_timer.js';
 import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, scansInFlightMax } from '../limits.js';
-import { checkComplete } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { findKeysBlocker, findRowsBlocker } from '../transactions/visibility.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { KvCall } from './kv_call.js';
 import type { Rows } from './expiry_filter.js';
 import { type Fetch, FetchQueue, type ShardRead } from './fetch_queue.js';
-import { leaderError } from './wrong_replica.js';
+import { leaderError, unreadableError } from './wrong_replica.js';
 
 /**
  * Batches concurrent reads:
@@ -227,14 +226,12 @@ function seesLocks({ call }: ShardRead): boolean {
 
 /** Returns the error if the shard cannot serve a read, or null. */
 function findRejection({ call: { machine, op }, engineKeys }: ShardRead): TypedError | null {
-  if (machine.phase === 'installing') return serverIsBusy('snapshot', busyRetryAfterMs);
-  if (machine.phase !== 'normal') return shardNotFound(machine.shardId);
-  // Its neighbour may already serve these keys (INV-46).
-  if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
-  const outside = engineKeys.find((key) => !machine.shardKeys.contains(key));
-  if (outside !== undefined) return keyNotInShard(machine.shard, machine.shardKeys.userKey(outside));
+  const obstacle = machine.findReadObstacle();
   // Some history operations read no entries, and a mirror needs them during its copy.
-  return op.kind === OpKind.history ? null : checkComplete(machine.state.mirror);
+  const isExempt = obstacle === 'incomplete' && op.kind === OpKind.history;
+  if (obstacle !== null && !isExempt) return unreadableError(machine, obstacle);
+  const outside = engineKeys.find((key) => !machine.shardKeys.contains(key));
+  return outside === undefined ? null : keyNotInShard(machine.shard, machine.shardKeys.userKey(outside));
 }
 
 function readError({ machine, group }: KvCall, { reason, leaderId }: ReadFailure): TypedError {

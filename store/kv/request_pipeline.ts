@@ -13,8 +13,10 @@ import type { Command } from '../../src/net/wire/entry_codec.js';
 import {
   contentBytes,
   decodeWriteCommand,
+  encodeErrorResult,
   type Mutation,
   OpKind,
+  ResultKind,
   WireError,
   type WireOp,
 } from '../../src/net/wire/kv_codec.js';
@@ -30,7 +32,7 @@ import { ShardWrite } from '../shard/shard_write.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import { type Forward, forwardCall, forwardingStore } from './forward_call.js';
 import { type Caller, KvCall, type KvCallContext, opTimeoutMs } from './kv_call.js';
-import type { ShardOperation } from './shard_operation.js';
+import type { KeyspaceOperation, ShardOperation } from './shard_operation.js';
 import type { OperationTable } from './operations/operation_table.js';
 import { findPriority, type Priority } from './write_priority.js';
 import { followingCommands } from './write_run.js';
@@ -50,7 +52,7 @@ interface PipelineParts {
 }
 
 /**
- * The one path of every operation on a shard. The kinds differ only in what they declare
+ * The one path of every operation. The kinds differ only in what they declare
  * (shard_operation.ts), so none of them can skip a step.
  *
  *   shard ─▶ epoch ─▶ leader ─▶ decode ─▶ authorize ─▶ validate ─▶ rate limit ─▶ admission ─▶ quota ─▶ run
@@ -70,7 +72,67 @@ export class RequestPipeline {
 
   /** Starts an operation, or returns why it is rejected. `permissions` is null for an unrestricted caller. */
   execute(op: WireOp, caller: Caller, permissions: Permissions | null): TypedError | null {
-    const { replicas, operations } = this.#parts;
+    const { operations } = this.#parts;
+    try {
+      return op.kind === OpKind.readSnapshot
+        ? this.#serveOnKeyspace(operations[op.kind], op, caller, permissions)
+        : this.#route(operations[op.kind], op, caller, permissions);
+    } catch (error) {
+      if (error instanceof WireError) return invalidArgument('op', 'MALFORMED', error.message);
+      throw error;
+    }
+  }
+
+  /**
+   * Serves a linearizable get from memory, for an unrestricted caller in this process. It returns undefined
+   * instead of an error or a wait, and charges nothing then, because the caller repeats it with execute().
+   */
+  getNow(shardId: number, userKey: Buffer): Buffer | null | undefined {
+    const { replicas, operations, limiters } = this.#parts;
+    const machine = replicas.machine(shardId);
+    const group = replicas.group(shardId);
+    if (machine === undefined || group?.isLeader() !== true) return undefined;
+    const operation = operations[OpKind.get];
+    const op = { kind: OpKind.get, body: userKey, consistency: Consistency.LINEARIZABLE };
+    const request = operation.decode(op);
+    const limiter = limiters.find(machine.shard.keyspaceId);
+    if (limiter?.hasCapacity === false || check(operation, request, machine, null) !== null) return undefined;
+    const row = operation.readNow(request, op, machine, group);
+    if (row !== undefined) limiter?.charge(operation.cost(request));
+    return row;
+  }
+
+  #serveOnKeyspace(
+    operation: KeyspaceOperation,
+    op: WireOp,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): TypedError | null {
+    const request = operation.decode(op);
+    const denied = permissions === null ? null : operation.authorize(request, permissions);
+    const rejection = denied ?? operation.validate(request);
+    if (rejection !== null) return rejection;
+    const { context, fatal } = this.#parts;
+    const limit = context.admission.admit(caller.load, op.shardId, op.body.length);
+    if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
+    operation
+      .run(request, caller, permissions)
+      .then((outcome) => {
+        context.admission.release(caller.load, op.shardId, op.body.length);
+        if (Buffer.isBuffer(outcome)) caller.respond(op, operation.resultKind, outcome);
+        else caller.respond(op, ResultKind.error, encodeErrorResult(outcome));
+      })
+      .catch(fatal);
+    return null;
+  }
+
+  #route(
+    operation: ShardOperation | null,
+    op: WireOp,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): TypedError | null {
+    const { replicas } = this.#parts;
     const machine = replicas.machine(op.shardId);
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
       return shardNotFound(op.shardId);
@@ -81,17 +143,11 @@ export class RequestPipeline {
     if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
     const group = replicas.group(op.shardId);
     if (group === undefined) return leaderError(machine, group);
-    const operation = operations[op.kind];
-    try {
-      if (!group.isLeader() && (operation?.isLeaderOnly === true || readsAtLeader(op))) {
-        return this.#forwardToLeader(operation, op, machine, group, caller, permissions);
-      }
-      if (operation !== null) return this.#serve(operation, op, machine, group, caller, permissions);
-      return invalidArgument('op', 'MALFORMED', 'this store does not support this kind of operation');
-    } catch (error) {
-      if (error instanceof WireError) return invalidArgument('op', 'MALFORMED', error.message);
-      throw error;
+    if (!group.isLeader() && (operation?.isLeaderOnly === true || readsAtLeader(op))) {
+      return this.#forwardToLeader(operation, op, machine, group, caller, permissions);
     }
+    if (operation !== null) return this.#serve(operation, op, machine, group, caller, permissions);
+    return invalidArgument('op', 'MALFORMED', 'this store does not support this kind of operation');
   }
 
   #serve(

@@ -1,7 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
-import type { WireOp } from '../../src/net/wire/kv_codec.js';
+import type { ResultKind, WireOp } from '../../src/net/wire/kv_codec.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import type { Caller, KvCall } from './kv_call.js';
@@ -36,4 +36,18 @@ export interface ShardOperation<Request = unknown> {
   serveNow?(request: Request, op: WireOp, machine: ShardStateMachine, group: ShardGroup, caller: Caller): boolean;
   /** Runs an admitted request and eventually completes the call. `following` is the rest of a write run. */
   run(request: Request, call: KvCall, permissions: Permissions | null, following: readonly Command[]): void;
+}
+
+/**
+ * An operation on all replicas of a keyspace on this store. It has no shard, epoch or leader, and passes
+ * through the same steps otherwise, except for the rate limit.
+ */
+export interface KeyspaceOperation<Request = unknown> {
+  readonly resultKind: ResultKind;
+  /** @throws WireError */
+  decode(op: WireOp): Request;
+  authorize(request: Request, permissions: Permissions): TypedError | null;
+  validate(request: Request): TypedError | null;
+  /** Runs an admitted request, and resolves with the body of its result or with its error. */
+  run(request: Request, caller: Caller, permissions: Permissions | null): Promise<Buffer | TypedError>;
 }

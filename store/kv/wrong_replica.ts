@@ -4,9 +4,10 @@ import type { Epoch, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { DropReason, Group } from '../../src/consensus/host/host.js';
 import type { WireOp } from '../../src/net/wire/kv_codec.js';
 import { busyRetryAfterMs, epochShardsMax } from '../limits.js';
+import { mirrorError } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
-import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ReadObstacle, ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { KvCall } from './kv_call.js';
 
 /** Decides whether this replica may serve an operation, and builds the routing errors if it may not. */
@@ -32,6 +33,20 @@ export function readsAtLeader({ consistency }: OpDemand): boolean {
 /** Returns the staleness that a read tolerates in milliseconds, or 0 if it states no bound. */
 export function stalenessBoundMs({ consistency, maxStalenessMs = 0 }: OpDemand): number {
   return consistency === Consistency.FOLLOWER ? maxStalenessMs : 0;
+}
+
+/** Returns the error for a read that a replica cannot serve now. */
+export function unreadableError(machine: ShardStateMachine, obstacle: ReadObstacle): TypedError {
+  switch (obstacle) {
+    case 'installing':
+      return serverIsBusy('snapshot', busyRetryAfterMs);
+    case 'absent':
+      return shardNotFound(machine.shardId);
+    case 'merging':
+      return serverIsBusy('shard_merging', busyRetryAfterMs);
+    case 'incomplete':
+      return mirrorError('incomplete', machine.state.mirror);
+  }
 }
 
 /** Returns EpochNotMatch with this shard and its right-hand neighbours, which may have been split from it. */

@@ -1,3 +1,4 @@
+import { assert } from '../../src/base/assert.js';
 import { mirrorLineageVersion, mirrorVersion } from '../../src/model/cluster_version.js';
 import {
   compareClaims,
@@ -31,7 +32,13 @@ export function applyMirrorCommand(
 ): ShardMirror | null {
   if (compareClaims(claim, before?.claim) < 0) return before;
   const claimed = { record: undefined, recordedAtMs: 0, ...before, claim, claimedAtMs: release ? 0 : timeMs };
-  return storeRecord(claimed, limitToVersion(record, clusterVersion), timeMs);
+  const after = storeRecord(claimed, limitToVersion(record, clusterVersion), timeMs);
+  assert(succeeds(after, before), 'INV-72: the claim and the record of a shard never go back');
+  return after;
+}
+
+function succeeds(after: ShardMirror | null, before: ShardMirror | null): boolean {
+  return compareClaims(after?.claim, before?.claim) >= 0 && compareRecords(after?.record, before?.record) >= 0;
 }
 
 /** Stores the record that a write of the mirror carries, if it has one. */
@@ -59,6 +66,7 @@ function storeRecord(mirror: ShardMirror, record: MirrorRecord | undefined, time
 /** A merged shard is damaged if either part was, or if a part was recreated and so has no record. */
 export function mergeMirrors(target: ShardMirror | null, source: ShardMirror | null): ShardMirror | null {
   const merged = keepNewer(target, source);
+  assert(succeeds(merged, target) && succeeds(merged, source), 'INV-72: a merge loses no claim and no record');
   const isDamaged = [target, source].some((part) => part?.record?.isDamaged ?? true);
   return isDamaged && (merged?.record?.cursor ?? 0) > 0 ? markDamaged(merged) : merged;
 }
@@ -122,9 +130,4 @@ export function mirrorError(rejection: MirrorRejection, mirror: ShardMirror | nu
     case 'fenced':
       return failedPrecondition(fencedReason, 'another mirror or a promotion has taken over the standby');
   }
-}
-
-/** Returns the error if the shard must not be read. */
-export function checkComplete(mirror: ShardMirror | null): TypedError | null {
-  return isIncomplete(mirror) ? mirrorError('incomplete', mirror) : null;
 }

@@ -51,6 +51,8 @@ import { UnknownCommandError } from './unknown_command.js';
 import { mayApplyUnsynced } from './unsynced_apply.js';
 import type { WriteOutcome } from './write_outcome.js';
 
+export type ReadObstacle = 'installing' | 'absent' | 'merging' | 'incomplete';
+
 /**
  *   uninitialized ──first snapshot──▶ installing ──▶ normal ──removed from the group──▶ removed
  *                                         ▲            │
@@ -146,6 +148,18 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
   /** True while the shard is neither read nor written because it waits for its merge. */
   get isMerging(): boolean {
     return this.#current.merge?.into !== undefined;
+  }
+
+  /**
+   * Returns why this replica's entries must not be read now, or null if they may. Every read path asks this.
+   * While a shard is merging, its neighbour may already serve its keys (INV-46). A standby is incomplete
+   * while a mirror copies it (INV-72).
+   */
+  findReadObstacle(): ReadObstacle | null {
+    const { phase } = this;
+    if (phase !== 'normal') return phase === 'installing' ? 'installing' : 'absent';
+    if (this.isMerging) return 'merging';
+    return isIncomplete(this.#state.mirror) ? 'incomplete' : null;
   }
 
   /** Whether entries may have an expiry. */

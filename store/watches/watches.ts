@@ -6,14 +6,13 @@ import { epochNotMatch, invalidArgument, serverIsBusy, shardNotFound } from '../
 import { encodeErrorResult, encodeWatchResult, ResultKind, type ScanOp } from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { KvCall } from '../kv/kv_call.js';
-import { leaderError } from '../kv/wrong_replica.js';
+import { leaderError, unreadableError } from '../kv/wrong_replica.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs, watchedBytesTotalMax, watchesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
-import { checkComplete } from '../mirror/shard_mirror.js';
 
 /**
  * Watches notify clients of changes to a range of keys.
@@ -120,11 +119,14 @@ export class Watches {
 
   /** Returns the error if a shard can no longer serve its watches, or null. */
   #findRejection(machine: ShardStateMachine, version: number): TypedError | null {
-    const { shardId, shard, phase } = machine;
-    if (this.#replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
-    if (getEpoch(shard).version !== version || machine.isMerging) return epochNotMatch([shard]);
+    const { shardId, shard } = machine;
+    const obstacle = this.#replicas.machine(shardId) === machine ? machine.findReadObstacle() : 'absent';
+    // A routing error makes the client reopen its watch at the replica that has the keys now.
+    if (obstacle === 'absent' || obstacle === 'installing') return shardNotFound(shardId);
+    if (getEpoch(shard).version !== version || obstacle === 'merging') return epochNotMatch([shard]);
     const group = this.#replicas.group(shardId);
-    return group?.isLeader() === true ? checkComplete(machine.state.mirror) : leaderError(machine, group);
+    if (group?.isLeader() !== true) return leaderError(machine, group);
+    return obstacle === null ? null : unreadableError(machine, obstacle);
   }
 
   #getShardWatches(machine: ShardStateMachine, version: number): ShardWatches {

@@ -1,8 +1,11 @@
-import { decodeKeyList, OpKind } from '../../../src/net/wire/kv_codec.js';
+import { decodeKeyList, OpKind, type WireOp } from '../../../src/net/wire/kv_codec.js';
 import { authorizeReads } from '../../access/key_authorization.js';
+import type { ShardStateMachine } from '../../shard/shard_state_machine.js';
+import type { ShardGroup } from '../../shard/write_outcome.js';
 import { checkKeys } from '../kv_checks.js';
 import type { KvReads } from '../kv_reads.js';
 import type { ShardOperation } from '../shard_operation.js';
+import type { OpDemand } from '../wrong_replica.js';
 
 interface KeyRead {
   readonly userKeys: readonly Buffer[];
@@ -10,10 +13,16 @@ interface KeyRead {
   engineKeys: readonly Buffer[];
 }
 
+export interface KeyReadOperation extends ShardOperation<KeyRead> {
+  decode(op: Pick<WireOp, 'kind' | 'body'>): KeyRead;
+  /** Returns the row of the first key from memory, or undefined if the read would have to wait. */
+  readNow(read: KeyRead, op: OpDemand, machine: ShardStateMachine, group: ShardGroup): Buffer | null | undefined;
+}
+
 const noKeys: readonly Buffer[] = [];
 
 /** Reads single keys: get, exists and batchGet. */
-export function keyReadOperation(reads: KvReads): ShardOperation<KeyRead> {
+export function keyReadOperation(reads: KvReads): KeyReadOperation {
   return {
     isLeaderOnly: false,
     forwardedFor: 'everyone',
@@ -31,6 +40,7 @@ export function keyReadOperation(reads: KvReads): ShardOperation<KeyRead> {
     cost: ({ userKeys }) => Math.max(1, userKeys.length),
     serveNow: ({ userKeys, engineKeys }, op, machine, group, caller) =>
       reads.serveFromCache(op, machine, group, userKeys, engineKeys, caller),
+    readNow: ({ engineKeys }, op, machine, group) => reads.cachedRows(op, machine, group, engineKeys)?.[0],
     run: ({ userKeys, engineKeys }, call) => reads.read(call, userKeys, engineKeys),
   };
 }
