@@ -107,7 +107,7 @@ export class Store {
     this.multi = this.#makeHost(parts, roundTrips);
     this.#repairs = new RepairPreparation({
       ...parts,
-      retryHeld: () => this.multi.retryHeld(),
+      retryBlocked: () => this.multi.retryBlocked(),
       onCorruption: (shardId, replicaId) => this.replicas.reportCorruption(shardId, replicaId),
       fatal,
     });

@@ -79,10 +79,6 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
     this.#appliedRecord = { index, term, confState };
   }
 
-  keysToRead(): null {
-    return null;
-  }
-
   apply(index: number, term: number, commands: readonly Command[]): readonly CommandOutcome[] {
     const applied = must(this.#appliedRecord, 'an applied position');
     assert(index > applied.index, 'entries are applied once, in order');

@@ -12,7 +12,7 @@ import { repairRetryMs, repairRewriteBytesMax, concurrentRepairsMax } from './li
 
 interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
   /** Retries the replicas whose next entry was not ready to apply. */
-  readonly retryHeld: () => void;
+  readonly retryBlocked: () => void;
   readonly onCorruption: (shardId: number, replicaId: number) => void;
   readonly fatal: (error: unknown) => void;
 }
@@ -70,7 +70,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
   }
 
   async #prepare(machine: ShardStateMachine, preparation: Preparation, timeMs: number): Promise<void> {
-    const { runtime, retryHeld, onCorruption } = this.#options;
+    const { runtime, retryBlocked, onCorruption } = this.#options;
     try {
       preparation.rows = await this.#scan(machine, preparation.index, timeMs);
     } catch (error) {
@@ -80,7 +80,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
     }
     const isCurrent = this.#preparations.get(machine) === preparation;
     if (isCurrent && preparation.rows === null) this.#preparations.delete(machine);
-    if (!this.#isStopped) retryHeld();
+    if (!this.#isStopped) retryBlocked();
   }
 
   /** Returns null if the replica's applied index has changed, for example because it received a snapshot. */

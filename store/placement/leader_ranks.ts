@@ -23,7 +23,7 @@ export class LeaderRanks {
     this.#engine = engine;
   }
 
-  /** See StateMachine.leaderRank(). */
+  /** See StateMachineHooks.leaderRank(). */
   rank(keyspaceId: number, storeId: number): number {
     const ranks = this.#byKeyspace.get(keyspaceId);
     return ranks === undefined ? 0 : (ranks.byStore.get(storeId) ?? ranks.other);

@@ -30,7 +30,7 @@ import type { StoreParts } from '../store_parts.js';
  */
 interface MergeDriverOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly replicas: Replicas;
-  readonly multi: Pick<MultiRaft, 'retryHeld'>;
+  readonly multi: Pick<MultiRaft, 'retryBlocked'>;
 }
 
 /** A merge source that this store leads. */
@@ -65,7 +65,7 @@ export class MergeDriver {
   /** Advances all merges. Called periodically. */
   advance(): void {
     const { replicas } = this.#options;
-    this.#options.multi.retryHeld();
+    this.#options.multi.retryBlocked();
     for (const [shardId, { machine }] of this.#watched) {
       if (!machine.isMerging || replicas.group(shardId)?.isLeader() !== true) this.#watched.delete(shardId);
     }

@@ -421,7 +421,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     if (machine.isMerging) {
       this.group(machine.shardId)?.invalidateLease();
       // A target on this store may have waited for this replica.
-      this.#multi.retryHeld();
+      this.#multi.retryBlocked();
     }
     this.#options.changed(machine.shardId);
   }

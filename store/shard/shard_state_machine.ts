@@ -12,6 +12,7 @@ import type {
   Readiness,
   StagedSnapshot,
   StateMachine,
+  StateMachineHooks,
   StateSnapshot,
 } from '../../src/consensus/host/host.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
@@ -85,7 +86,7 @@ interface ReplicaSpec {
  * This class changes the descriptor. apply_write.ts applies the writes of clients, and
  * apply_repair.ts sets the time back.
  */
-export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarget {
+export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<StateMachineHooks>, WriteTarget {
   readonly replicaId: number;
   readonly snapshotFormatVersion = snapshotFormatVersion;
   /** Reads served and writes applied since the start. */

@@ -9,7 +9,7 @@ import type { ClockSample } from '../../gen/skerry/v1/raft.js';
 export interface GroupSpec<Result = unknown> {
   readonly groupId: number;
   readonly replicaId: number;
-  readonly stateMachine: StateMachine<Result>;
+  readonly stateMachine: HostedStateMachine<Result>;
   /** The state machine's applied position in the engine. `confState` is the membership at that position. */
   readonly applied: { readonly index: number; readonly term: number };
   readonly confState: ConfState;
@@ -23,7 +23,7 @@ export interface GroupSpec<Result = unknown> {
 export interface Group<Result = unknown> {
   readonly groupId: number;
   readonly replicaId: number;
-  readonly stateMachine: StateMachine<Result>;
+  readonly stateMachine: HostedStateMachine<Result>;
   isLeader(): boolean;
   /** Returns the leader's replica id, or 0 if it is unknown. */
   leaderId(): number;
@@ -115,7 +115,7 @@ export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
 }
 
 interface MemberStatus extends Pick<PeerStatus, 'replicaId' | 'match' | 'state' | 'recentActive' | 'learner'> {
-  /** See StateMachine.leaderRank(). */
+  /** See StateMachineHooks.leaderRank(). */
   readonly leaderRank?: number;
 }
 
@@ -143,7 +143,7 @@ export function chooseTransferTarget(
  *
  * - `any`: now, in a batch with other entries;
  * - `ownPass`: now, in its own batch;
- * - `later`: not before MultiRaft.retryHeld(), and the group applies nothing until then;
+ * - `later`: not before MultiRaft.retryBlocked(), and the group applies nothing until then;
  * - `never`: the replica must be replaced.
  */
 export type Readiness = 'any' | 'ownPass' | 'later' | 'never';
@@ -153,23 +153,6 @@ export type Readiness = 'any' | 'ownPass' | 'later' | 'never';
  * results on every replica. Calls for one group are made sequentially, in log order.
  */
 export interface StateMachine<Result = unknown> {
-  /**
-   * Called for an entry with admin commands, after all earlier entries are applied. It lets the entry wait
-   * for entries of other groups. The default is `any`.
-   */
-  readiness?(commands: readonly Command[]): Readiness;
-  /**
-   * Returns true if a leader may apply this committed entry before its own log has synced it (INV-28). The
-   * entry must not create or remove a group, and the server must sync its engine at startup before it adds
-   * its groups. The default is false.
-   */
-  mayApplyUnsynced?(entry: LogEntry): boolean;
-  /**
-   * Declares the engine keys that apply() will read for these commands (for example, for compare-and-swap),
-   * or returns null if there are none. With `isWhole`, returns only the keys for which it needs more than the
-   * first valueHeaderBytes of the value.
-   */
-  keysToRead(commands: readonly Command[], isWhole?: boolean): readonly Buffer[] | null;
   /**
    * Applies one entry's commands and returns one result per command. It adds the engine operations to
    * ctx.batch: data, sessions, and the replica record with the new applied position. An empty entry has no
@@ -191,19 +174,8 @@ export interface StateMachine<Result = unknown> {
    * records that are needed only once per batch: sessions and the applied position.
    */
   finishBatch(ctx: ApplyContext): void;
-  /**
-   * Returns the stamp for an entry that this replica is proposing. The default uses the host's wall clock.
-   */
-  stamp?(): EntryStamp;
   /** Returns the host id of a replica, or 0 if it is unknown. */
   findHost(replicaId: number): number;
-  /**
-   * How much a replica should lead: 0 is best and the default, and Infinity means only if no other can. It
-   * guides elections and transfers (liveness/leader_preference.ts). Replicas need not agree on it.
-   */
-  leaderRank?(replicaId: number): number;
-  /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */
-  trim?(): void;
   /** The snapshot format version that installSnapshot() reads. The host rejects other versions. */
   readonly snapshotFormatVersion: number;
   /** Opens a consistent snapshot of the applied state. Its memory use is bounded regardless of its size. */
@@ -218,11 +190,45 @@ export interface StateMachine<Result = unknown> {
   leaderChanged(leaderId: number, term: number, isLeader: boolean): void;
 }
 
+/** What a state machine may add to StateMachine. The shards of a store use all of it, and placement none. */
+export interface StateMachineHooks {
+  /**
+   * Called for an entry with admin commands, after all earlier entries are applied. It lets the entry wait
+   * for entries of other groups. The default is `any`.
+   */
+  readiness?(commands: readonly Command[]): Readiness;
+  /**
+   * Returns true if a leader may apply this committed entry before its own log has synced it (INV-28). The
+   * entry must not create or remove a group, and the server must sync its engine at startup before it adds
+   * its groups. The default is false.
+   */
+  mayApplyUnsynced?(entry: LogEntry): boolean;
+  /**
+   * Declares the engine keys that apply() will read for these commands (for example, for compare-and-swap),
+   * or returns null if there are none. With `isWhole`, returns only the keys for which it needs more than the
+   * first valueHeaderBytes of the value. By default, apply() reads nothing.
+   */
+  keysToRead?(commands: readonly Command[], isWhole?: boolean): readonly Buffer[] | null;
+  /**
+   * Returns the stamp for an entry that this replica is proposing. The default uses the host's wall clock.
+   */
+  stamp?(): EntryStamp;
+  /**
+   * How much a replica should lead: 0 is best and the default, and Infinity means only if no other can. It
+   * guides elections and transfers (liveness/leader_preference.ts). Replicas need not agree on it.
+   */
+  leaderRank?(replicaId: number): number;
+  /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */
+  trim?(): void;
+}
+
+export type HostedStateMachine<Result = unknown> = StateMachine<Result> & StateMachineHooks;
+
 export interface ApplyContext {
   readonly batch: EngineBatch;
   /** The stamp that the leader put on the entry. */
   readonly stamp: EntryStamp;
-  /** Returns the value of a key from keysToRead(), including the writes in `batch`, or null if absent. */
+  /** Returns the value of a declared key (keysToRead), including the writes in `batch`, or null if absent. */
   read(key: Buffer): Buffer | null;
   /**
    * Queues a side effect, such as creating a split's new peer. Effects run in order, after the batch is

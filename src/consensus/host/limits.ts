@@ -28,8 +28,8 @@ export const hostLimits = Object.freeze({
   /** Bytes of values that one apply pass reads. Above it, the pass evaluates fewer entries. */
   applyReadBytes: 64 * 1024 * 1024,
   /**
-   * Passes that wait for uncached values while later ones go on. Together they read at most another
-   * applyReadBytes. Above it, the next such pass makes all groups wait.
+   * Passes that wait for uncached values while later ones go on. They share another applyReadBytes, and one
+   * at a time may exceed its share. At the limit, further groups that need uncached values wait.
    */
   suspendedPasses: 32,
   /**

@@ -173,9 +173,9 @@ export class MultiRaft<Result = unknown> {
     return this.#forwarding.send(hostId, payload, timeoutMs);
   }
 
-  /** Retries the groups whose next entry was not ready to apply (StateMachine.readiness). */
-  retryHeld(): void {
-    this.#parts.apply.retryHeld();
+  /** Retries the groups whose next entry was not ready to apply (StateMachineHooks.readiness). */
+  retryBlocked(): void {
+    this.#parts.apply.retryBlocked();
   }
 
   /**

@@ -35,7 +35,7 @@ export interface StoreFormat {
   loadSessions(engine: Engine, shardId: number): Promise<Iterable<ShardStateRow>>;
   openStaged(path: string): Promise<StagedSnapshot>;
   decode(data: Buffer): DecodedPayload;
-  /** See StateMachine.keysToRead(). */
+  /** See StateMachineHooks.keysToRead(). */
   keysToRead(machine: ShardStateMachine, commands: readonly Command[], isWhole: boolean): readonly Buffer[];
   apply(machine: ShardStateMachine, entry: LogEntry, commands: readonly Command[], ctx: ApplyContext): void;
   /** Converts a stored value to a row (src/net/wire/row_codec.ts). */

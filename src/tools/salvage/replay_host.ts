@@ -53,7 +53,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
       engine,
       runtime,
       logger: silentLogger,
-      retryHeld: () => finish(null),
+      retryBlocked: () => finish(null),
       onCorruption: () => finish(new Error('its rows are corrupt')),
       fatal: (error) => finish(toError(error)),
     });

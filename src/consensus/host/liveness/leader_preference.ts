@@ -10,7 +10,7 @@ interface RankedReplica extends Pick<Replica, 'replicaId' | 'stateMachine' | 'co
 }
 
 /**
- * Steers the elections of one replica by StateMachine.leaderRank(). Ranks only delay campaigns and never
+ * Steers the elections of one replica by StateMachineHooks.leaderRank(). Ranks only delay campaigns and never
  * affect a vote (INV-14), so they cannot leave a group without a leader.
  *
  * A replica waits for the better-ranked voters that could win: those on live hosts with a working disk,

@@ -18,7 +18,7 @@ import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_
 import { Stopwatch } from '../turn/stopwatch.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 import { isRunning, type HostContext } from '../host_context.js';
-import type { Group, GroupSpec, GroupStatus, StagedForInstall, StateMachine } from '../host.js';
+import type { Group, GroupSpec, GroupStatus, HostedStateMachine, StagedForInstall } from '../host.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
 import { followerCacheTicks, learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
@@ -42,7 +42,7 @@ import { ReplicaStorage } from './replica_storage.js';
 export class Peer<Result> implements Group<Result>, Replica {
   readonly groupId: number;
   readonly replicaId: number;
-  readonly stateMachine: StateMachine<Result>;
+  readonly stateMachine: HostedStateMachine<Result>;
   readonly core: RawNode;
   readonly log: GroupLog;
   readonly pins = new SnapshotPins();
@@ -63,9 +63,9 @@ export class Peer<Result> implements Group<Result>, Replica {
    * The last log index at the time the latest membership change was applied, or 0 if none was since startup.
    */
   #confChangeLastIndex = 0;
-  inPass = false;
+  applyState: Replica['applyState'] = 'idle';
+  backlog: LogEntry[] = [];
   inOpenBatch = false;
-  applyJobs = 0;
   #readWait: Stopwatch | null = null;
   unsyncedWrites = 0;
   appliedIndex: number;
@@ -374,7 +374,7 @@ export class Peer<Result> implements Group<Result>, Replica {
 
   isIdle(isDisconnected: (replicaId: number) => boolean): boolean {
     if (this.stopped || this.removed || !this.isInitialized) return false;
-    if (this.applyJobs > 0 || this.unsyncedWrites > 0 || this.#host.diskStalled) return false;
+    if (this.applyState !== 'idle' || this.unsyncedWrites > 0 || this.#host.diskStalled) return false;
     if (this.storage.hasSnapshot || (this.#proposals?.pendingCount ?? 0) > 0 || this.#reads?.isEmpty === false)
       return false;
     return this.appliedIndex === this.core.commit && this.core.isQuiescent(isDisconnected);

@@ -6,7 +6,7 @@ import type { RawNode } from '../../../raft/raw_node.js';
 import type { ProposeResult } from '../../../raft/ready.js';
 import { EntryType, type LogEntry } from '../../../raft/message.js';
 import { Budget, type HostContext } from '../host_context.js';
-import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
+import type { DropReason, ProposalOutcome, StateMachineHooks } from '../host.js';
 import type { Stopwatch } from '../turn/stopwatch.js';
 import { type PendingEntry, type ProposalDone, ProposalWaiters } from './proposal_waiters.js';
 
@@ -29,7 +29,7 @@ type EntryOutcome<Result> = readonly Result[] | DropReason;
 export class Proposals<Result> {
   readonly #host: HostContext;
   readonly #core: RawNode;
-  readonly #stateMachine: Pick<StateMachine, 'stamp'>;
+  readonly #stateMachine: Pick<StateMachineHooks, 'stamp'>;
   readonly #readWait: Stopwatch;
   readonly #waiters = new ProposalWaiters<Result>();
   #commands: Command[] = [];
@@ -40,7 +40,7 @@ export class Proposals<Result> {
   /** Counts the pending commands, both queued and proposed. */
   readonly #accepted: Budget;
 
-  constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachine, 'stamp'>, readWait: Stopwatch) {
+  constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachineHooks, 'stamp'>, readWait: Stopwatch) {
     this.#readWait = readWait;
     this.#stateMachine = stateMachine;
     this.#host = host;

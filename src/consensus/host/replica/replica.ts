@@ -6,6 +6,7 @@ import type { Command } from '../../../net/wire/entry_codec.js';
 import type { Group, GroupSpec, StagedForInstall } from '../host.js';
 import type { SnapshotPins } from '../snapshots/snapshot_pins.js';
 import type { Stopwatch } from '../turn/stopwatch.js';
+import type { ApplyState } from '../turn/apply_state.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 
 /** The interface of a running replica to the host's components. Peer implements it. */
@@ -27,17 +28,17 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   readonly removed: boolean;
   /** True while it is queued for the next turn, which is one iteration of the host's Ready loop. */
   dirty: boolean;
-  /** True while it is in the current apply pass. */
-  inPass: boolean;
+  /** Only ApplyQueue changes it. */
+  applyState: ApplyState;
+  /** The committed entries that have not been evaluated yet, in log order. */
+  backlog: LogEntry[];
   /** True if the open engine batch has entries of this group and finishBatch() is still to be called. */
   inOpenBatch: boolean;
   /** True if a caller may be waiting for this replica to apply entries. */
   readonly hasWaiters: boolean;
   /** True on a leader, and on a follower that has recently been read. */
   readonly servesReads: boolean;
-  /** The number of apply jobs that are queued but not yet evaluated. */
-  applyJobs: number;
-  /** The time that its entries have waited in suspended apply passes. */
+  /** The time that its entries have waited for uncached values. */
   readonly readWait: Stopwatch;
   /** The number of log writes that are not synced yet. */
   unsyncedWrites: number;

@@ -121,7 +121,7 @@ export class ReplicaStorage implements RaftStorage {
   offerStaged(): StagedForInstall | null {
     const staged = this.#staged;
     const peer = this.#peer;
-    if (staged === null || peer.applyJobs > 0 || this.#installing !== null) return null;
+    if (staged === null || peer.applyState !== 'idle' || this.#installing !== null) return null;
     if (this.#parts.receiver.isAccepted(staged.head)) peer.stepRemote(staged.head.message);
     return staged;
   }
@@ -145,7 +145,7 @@ export class ReplicaStorage implements RaftStorage {
       staged !== null && staged.head.message.snapshot?.index === snapshot.index,
       'the core installs the snapshot that it was given',
     );
-    assert(peer.applyJobs === 0, 'nothing is being applied below a snapshot');
+    assert(peer.applyState === 'idle', 'nothing is being applied below a snapshot');
     this.#staged = null;
     this.#installing = this.#parts.receiver.install(peer, snapshot, staged, () => this.#installed(ready, snapshot));
   }

@@ -40,7 +40,7 @@ export class ReadAhead {
 
   /** Adds the keys of client commands to the read that start() begins. */
   add(peer: Replica, commands: readonly Command[]): void {
-    const keys = peer.stateMachine.keysToRead(commands);
+    const keys = peer.stateMachine.keysToRead?.(commands) ?? null;
     if (keys === null || this.#keys.length + keys.length > prefetchKeysMax) return;
     if (this.#host.engine.getNow(keys) !== null) return;
     this.activate();

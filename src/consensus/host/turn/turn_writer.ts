@@ -29,12 +29,12 @@ interface TurnWrite {
  * with the group's next record, and its Ready waits only for writes already in flight.
  *
  * A full log accepts no entries. Proposals and entries from other leaders are rejected well before that
- * point. Entries that are already in flight are held here, in order, and retried every turn until compaction
- * frees space. Reads, heartbeats and compaction continue in the meantime. A host that holds entries for too
+ * point. Entries that are already in flight wait here, in order, and are retried every turn until compaction
+ * frees space. Reads, heartbeats and compaction continue in the meantime. A host whose entries wait for too
  * long is treated as having a stalled disk (disk_health_monitor.ts) and transfers its leaderships.
  */
 export class TurnWriter implements LogWatcher {
-  /** The bytes of entries that are written or held, but not yet synced. */
+  /** The bytes of entries that are written or waiting, but not yet synced. */
   unsyncedBytes = 0;
   /** The number of those entries. */
   #unsyncedEntries = 0;
@@ -47,8 +47,8 @@ export class TurnWriter implements LogWatcher {
   /** The durable writes whose Readys are not yet completed. */
   #done: TurnWrite[] = [];
   /** The jobs that are waiting because the log is full. */
-  readonly #held: AppendJob[] = [];
-  #heldSinceMs = 0;
+  readonly #waiting: AppendJob[] = [];
+  #waitingSinceMs = 0;
 
   constructor(host: HostContext) {
     this.#host = host;
@@ -57,7 +57,7 @@ export class TurnWriter implements LogWatcher {
 
   /** When the oldest pending write started waiting, or null if there is none. */
   get pendingSinceMs(): number | null {
-    return this.#held.length > 0 ? this.#heldSinceMs : this.#host.log.pendingSinceMs;
+    return this.#waiting.length > 0 ? this.#waitingSinceMs : this.#host.log.pendingSinceMs;
   }
 
   /** True while the disk is close enough behind for leaders to apply entries before their sync (INV-28). */
@@ -79,11 +79,11 @@ export class TurnWriter implements LogWatcher {
     const job = { peer, records, ready, bytes: recordBytes(records) };
     this.unsyncedBytes += job.bytes;
     this.#unsyncedEntries += ready.entries.length;
-    if (this.#held.length === 0) {
+    if (this.#waiting.length === 0) {
       if (this.#submit(job)) return;
-      this.#beginHolding();
+      this.#beginWaiting();
     }
-    this.#held.push(job);
+    this.#waiting.push(job);
   }
 
   /** Starts one write for all groups at the end of the turn (INV-60). */
@@ -97,14 +97,14 @@ export class TurnWriter implements LogWatcher {
     if (this.#host.log.pendingSinceMs === null) this.synced(write);
   }
 
-  /** Schedules a turn to retry the held records, even if the host is otherwise idle. */
+  /** Schedules a turn to retry the waiting records, even if the host is otherwise idle. */
   tick(): void {
-    if (this.#held.length > 0) this.#host.wake();
+    if (this.#waiting.length > 0) this.#host.wake();
   }
 
   /** Completes the Readys whose writes are durable. None completes after a failed sync (INV-24). */
   deliver(): void {
-    if (this.#held.length > 0) this.#retryHeld();
+    if (this.#waiting.length > 0) this.#retryWaiting();
     if (this.#done.length === 0) return;
     const done = this.#done;
     this.#done = [];
@@ -145,21 +145,21 @@ export class TurnWriter implements LogWatcher {
     return true;
   }
 
-  /** Adds as many held records to the log as now fit. */
-  #retryHeld(): void {
+  /** Adds as many waiting records to the log as now fit. */
+  #retryWaiting(): void {
     let delivered = 0;
-    for (const job of this.#held) {
+    for (const job of this.#waiting) {
       if (!this.#submit(job)) break;
       delivered++;
     }
-    this.#held.splice(0, delivered);
-    if (this.#held.length > 0) return;
-    const heldMs = this.#host.runtime.nowMs() - this.#heldSinceMs;
-    this.#host.logger.info({ heldMs }, 'the Raft log is no longer full');
+    this.#waiting.splice(0, delivered);
+    if (this.#waiting.length > 0) return;
+    const waitedMs = this.#host.runtime.nowMs() - this.#waitingSinceMs;
+    this.#host.logger.info({ heldMs: waitedMs }, 'the Raft log is no longer full');
   }
 
-  #beginHolding(): void {
-    this.#heldSinceMs = this.#host.runtime.nowMs();
+  #beginWaiting(): void {
+    this.#waitingSinceMs = this.#host.runtime.nowMs();
     const { diskBytes, diskBytesMax, liveBytes } = this.#host.log.stats();
     this.#host.logger.error(
       { diskBytes, diskBytesMax, liveBytes },
