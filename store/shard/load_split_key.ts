@@ -14,7 +14,8 @@ const startOf = (sample: SplitSample): string => (typeof sample === 'string' ? s
  * the samples of consecutive intervals, oldest first.
  *
  * The key is chosen from the earlier samples and verified with the later ones. No key divides the requests
- * for one hot key. A key that divided ascending keys a moment ago has all later requests on its right.
+ * for one hot key. A key that divided ascending keys a moment ago has all later requests on its right, so
+ * several streams of such keys are divided between their prefixes instead.
  *
  * A scan across the key would go to both halves, so it counts for neither. Otherwise scans of a whole shard
  * would split off a few keys again and again, and the rest would be as busy as before.
@@ -26,18 +27,42 @@ export function findLoadSplitKey(shard: Shard, intervals: readonly (readonly Spl
   if (samples.length < loadSplitSamplesMin) return null;
   const later = samples.splice(samples.length >> 1);
   const keys = samples.map(startOf).sort();
-  const measureShare = (requests: readonly SplitSample[], splitKey: Buffer): number => {
+  const measureSides = (requests: readonly SplitSample[], splitKey: Buffer): [left: number, right: number] => {
     const bound = dataRange(shard.keyspaceId, splitKey, shard.endKey).start.toString('latin1');
     const right = requests.filter((sample) => startOf(sample) >= bound);
     const left = requests.filter(
       (sample) => startOf(sample) < bound && (typeof sample === 'string' || sample.end <= bound),
     );
-    return Math.min(left.length, right.length) / requests.length;
+    return [left.length / requests.length, right.length / requests.length];
   };
+  const measureShare = (requests: readonly SplitSample[], key: Buffer): number =>
+    Math.min(...measureSides(requests, key));
+  const toSplitKeys = (key: string): Buffer | [] => splitKeyAt(shard, toEncodedKey(Buffer.from(key, 'latin1'))) ?? [];
   // If the median is a hot key, the better split may be on either side of it.
   const median = must(keys[keys.length >> 1], 'a sample');
   const [best] = [median, keys.find((key) => key > median) ?? median]
-    .flatMap((key) => splitKeyAt(shard, toEncodedKey(Buffer.from(key, 'latin1'))) ?? [])
+    .flatMap(toSplitKeys)
     .sort((a, b) => measureShare(samples, b) - measureShare(samples, a));
-  return best !== undefined && measureShare(later, best) >= loadSplitShareMin ? best : null;
+  if (best !== undefined && measureShare(later, best) >= loadSplitShareMin) return best;
+  const [gap] = findWidestGap(keys).flatMap(toSplitKeys);
+  if (gap === undefined || measureShare(later, gap) < loadSplitShareMin) return null;
+  // One range of keys that moves across the gap leaves it behind soon.
+  return Math.abs(measureSides(samples, gap)[0] - measureSides(later, gap)[0]) < loadSplitShareMin ? gap : null;
+}
+
+/**
+ * Returns the shortest key that separates two sorted keys and has enough keys on each side, if there is one.
+ * It lies between two streams of ascending keys, each of which has its own prefix.
+ */
+function findWidestGap(keys: readonly string[]): [string] | [] {
+  const sideMin = Math.ceil(loadSplitShareMin * keys.length);
+  let shortest: string | undefined;
+  for (let at = sideMin; at <= keys.length - sideMin; at++) {
+    const [left, right] = [must(keys[at - 1], 'a sample'), must(keys[at], 'a sample')];
+    if (left === right) continue;
+    let shared = 0;
+    while (left[shared] === right[shared]) shared++;
+    if (shared + 1 < (shortest?.length ?? Infinity)) shortest = right.slice(0, shared + 1);
+  }
+  return shortest === undefined ? [] : [shortest];
 }

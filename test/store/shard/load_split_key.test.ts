@@ -50,6 +50,21 @@ t.test('separates a hot key from other load', async (t) => {
   t.equal(split(200, (at) => (at % 4 === 0 ? 'c' : 'd'))?.toString(), 'd');
 });
 
+t.test('separates streams of ascending or descending keys', async (t) => {
+  const streams = (count: number, step: number) => (at: number) => `${'cdef'[at % count]}${5_000 + step * at}`;
+  t.equal(split(200, streams(2, 1))?.toString()[0], 'd');
+  t.equal(split(200, streams(2, -1))?.toString()[0], 'd');
+  const uneven = (at: number): string => `${at % 3 === 0 ? 'd' : 'c'}${5_000 + at}`;
+  for (const keyAt of [streams(2, 1), streams(2, -1), uneven]) {
+    const key = split(200, keyAt)?.toString() ?? '';
+    const future = [3_000, 3_001, 3_002, 3_003].map(keyAt);
+    t.ok(
+      future.every((one) => one < key === one.startsWith('c')),
+      `each stream stays on its side of ${key}`,
+    );
+  }
+});
+
 t.test('finds no key if a split would not spread the load', async (t) => {
   const cases: Record<string, (at: number) => string | Page> = {
     'one key': () => 'c',
