@@ -46,9 +46,10 @@ export const run = workload('placement_scale', specs, async (options, report) =>
       sum('receivedBytes'),
     ];
     await act();
-    const { cpuMs, stallMs } = await cluster.takeUse();
+    const { cpuMs, stallMs, collectionMs } = await cluster.takeUse();
     report.add(name, {
       'longest stall, CPU ms': stallMs,
+      'longest GC pause, ms': collectionMs,
       'CPU s': cpuMs / 1_000,
       'duration s': (performance.now() - startMs) / 1_000,
       elections: cluster.elected.length - elections,

@@ -5,8 +5,11 @@ import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
 
 /** Maximum shards in one addShards or updateShards command. Keeps a log entry near 100 KiB. */
 export const shardsPerCommandMax: number = 512;
-/** Maximum shards that one command removes from a dropped keyspace, which takes tens of milliseconds. */
-export const shardsPerDropMax: number = 2_048;
+/** Maximum shards that one command removes from a dropped keyspace, which takes about 20 ms. */
+export const shardsPerDropMax: number = 512;
+/** Maximum ids of dropped shards that a member remembers (8 MiB), and maximum batches of them. */
+export const droppedShardsRememberedMax: number = 2 ** 20;
+export const droppedBatchesRememberedMax = 4_096;
 /** The pause after which the leader takes the next step of a drop by itself. */
 export const dropResumeMs: number = 1_000;
 /** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */
@@ -59,6 +62,15 @@ export const firstReportsWaitMs = 120_000;
 export const waitingFramesMax = 32;
 /** The iterations of the event loop between two slices of store frames. Each can accept one connection. */
 export const turnsBetweenFrames = 32;
+/** That pause ends early after this many milliseconds, so that a slow leader keeps up with the heartbeats. */
+export const framePauseMsMax = 100;
+/** Maximum stores whose large frames are handled concurrently, and the work from which a frame is large. */
+export const reportingStoresMax = 4;
+export const largeFrameWork = 1_024;
+/** The leader has stalled if none of its timers ran for this many milliseconds. */
+export const leaderStallMs = 2 * monitorTickMs;
+/** The ids in one segment of an IdMap. Copying a segment takes a few milliseconds at most. */
+export const idsPerSegment: number = 2 ** 16;
 /** Above this many changed allowances, a store is sent all of them. */
 export const changedAllowancesMax = 1_024;
 /** A scrape returns to the event loop after each such number of characters. */

@@ -239,6 +239,8 @@ export const foreignPlacementLogMs = 60_000;
 
 /** The backoff between rounds of attempts over the placement members, in milliseconds. */
 export const placementDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
+/** How many milliseconds a store asks the other members about a silent leader. A ping's timeout is longer. */
+export const leaderQueryMs = 500;
 /** The delay before a store retries registering an address that another store holds, in milliseconds. */
 export const addressTakenRetryMs = 5_000;
 /** How long a starting store waits for placement to check its directory. It then starts regardless. */

@@ -87,7 +87,9 @@ export class StoreServer {
     this.#labels = withMachineLabel(options.config.labels);
     this.#tls = loadServerTls(options.config, 'store', this.#runtime, options.logger);
     requireName(this.#tls, options.config.advertiseAddress ?? options.config.address);
-    this.#connector = new RpcPlacementConnector(dialGrpc(this.#runtime, this.#tls?.dialling('placement')));
+    const isStillLeader = (address: string): Promise<boolean> => this.#members.isStillLeader(this.#connector, address);
+    const dial = dialGrpc(this.#runtime, this.#tls?.dialling('placement'), 'ping', isStillLeader);
+    this.#connector = new RpcPlacementConnector(dial);
     this.#members = new PlacementCalls(options.config.placement, this.#runtime);
     const runtime = this.#runtime;
     const members = this.#members;

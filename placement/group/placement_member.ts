@@ -19,6 +19,7 @@ import type { Audit } from '../audit_log.js';
 import { PeerAddresses } from '../members/peer_addresses.js';
 import { describeContradiction, type MemberDirectories } from './member_directories.js';
 import { LeaderSubscription } from '../view/leader_subscription.js';
+import { DroppedShards } from '../view/dropped_shards.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
@@ -95,6 +96,7 @@ export interface PlacementMemberOptions {
 /** One member of the placement group, without its gRPC server. It runs LeaderWork while it is the leader. */
 export class PlacementMember {
   readonly leaders = new LeaderTable();
+  readonly droppedShards = new DroppedShards();
   readonly feed: RouteFeed;
   readonly waiters: Waiters;
   /** Runs the requests whose work grows with the cluster. */
@@ -447,6 +449,7 @@ export class PlacementMember {
     for (const shardId of changes.shards) this.feed.routeChanged(shardId);
     for (const keyspaceId of changes.keyspaces) this.#publishNewShards(keyspaceId);
     if (changes.members.size > 0) this.#followMembers();
+    this.droppedShards.add(changes.droppedShards);
     if (changes.access) this.feed.accessChanged();
     this.#work?.stateChanged(changes);
     // A new cluster reaches the latest version before its first keyspace exists, without waiting for the

@@ -13,6 +13,8 @@ import { DrainWatch } from './drain_watch.js';
 export interface ClusterMonitorOptions {
   readonly runtime: Runtime;
   readonly view: ClusterView;
+  /** Sets the time of the view. */
+  readonly readClock: () => void;
   /** Writes the load history to the log. */
   readonly save: (command: PlacementCommand) => void;
   /** Called when the totals of the shards have caught up after a change. */
@@ -88,7 +90,7 @@ export class ClusterMonitor {
   }
 
   #tick(): void {
-    this.view.setTime(this.#options.runtime.nowMs());
+    this.#options.readClock();
     this.drains.tick();
     this.history.keys.advance();
     this.refresh();

@@ -13,6 +13,8 @@ import {
   descriptorBacklogMax,
   scrubResultsPerCommandMax,
   inconsistenciesMax,
+  leaderStallMs,
+  monitorTickMs,
   shardsPerCommandMax,
   shardsPerDropMax,
   slowCheckMs,
@@ -129,13 +131,14 @@ export class LeaderWork {
     const wallMs = (): number => runtime.wallMs();
     this.settings = new ClusterSettings(state, wallMs, settings);
     const save = (command: PlacementCommand): void => this.#background(command);
-    this.monitor = new ClusterMonitor({ runtime, view: this.view, save, counted: options.notifyWaiters });
+    const readClock = (): void => this.#readClock();
+    this.monitor = new ClusterMonitor({ runtime, view: this.view, readClock, save, counted: options.notifyWaiters });
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
     const feeds = { catalog, allowances: this.allowances };
     const onSessionClosed = (storeId: number): void => {
-      this.view.setTime(runtime.nowMs());
+      this.#readClock();
       this.view.sessionEnded(storeId);
       this.monitor.sessionEnded(storeId);
     };
@@ -236,17 +239,23 @@ export class LeaderWork {
     return this.sessions.open(storeId, sink, start);
   }
 
-  /** Called when a frame of a store has arrived, but has to wait. */
-  frameQueued({ storeId }: StoreSession): void {
-    this.view.setTime(this.#options.runtime.nowMs());
-    this.view.heardFrom(storeId);
+  /** Called when frames of a store begin to wait for their turn, and when none is left. */
+  setBacklog({ storeId }: StoreSession, hasBacklog: boolean): void {
+    this.#readClock();
+    this.view.setBacklog(storeId, hasBacklog);
+  }
+
+  /** Called when the first frame of a session had to wait. Those of other stores may still be waiting. */
+  firstFrameWaited(): void {
+    this.#readClock();
+    this.view.extendWarmUp();
   }
 
   /** Handles one frame from a store. */
   frame(session: StoreSession, frame: StoreSessionRequest): void {
     if (this.#closed) return;
     const { storeId } = session;
-    this.view.setTime(this.#options.runtime.nowMs());
+    this.#readClock();
     if (frame.store !== undefined) {
       this.#heartbeat(storeId, frame.store);
       // A request may be waiting for stores to connect.
@@ -265,10 +274,12 @@ export class LeaderWork {
         continue;
       }
       if (this.view.state.keyspaces.get(keyspaceId)?.isDropped === true) continue;
+      const isFirst = this.view.status(shardId) === undefined;
       const { leaderChanged, descriptorNewer } = this.view.shardReport(storeId, report);
       if (descriptorNewer && report.shard !== undefined) this.#descriptors.add(shardId, report.shard);
       if (leaderChanged) this.#leaderChanged(shardId);
-      this.planner.shardChanged(shardId);
+      const isCaughtUp = report.progress.every(({ down, pending }) => !down && !pending);
+      this.planner.shardReported(shardId, isFirst && isCaughtUp && !descriptorNewer);
     }
     for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
     for (const shardId of frame.noLongerLed) {
@@ -303,7 +314,7 @@ export class LeaderWork {
   /** `changes` is never null here, because a leader never installs a snapshot. */
   stateChanged(changes: StateChanges): void {
     const state = this.view.state;
-    this.view.setTime(this.#options.runtime.nowMs());
+    this.#readClock();
     for (const storeId of changes.stores) {
       this.view.trackStore(storeId);
       this.sessions.storeChanged(storeId);
@@ -378,8 +389,16 @@ export class LeaderWork {
     this.sessions.endAll(leaderAddress);
   }
 
+  /** Sets the time of the view. The monitor does so at every tick, so a longer gap is a stall. */
+  #readClock(): void {
+    const nowMs = this.#options.runtime.nowMs();
+    const gapMs = nowMs - this.view.nowMs;
+    this.view.setTime(nowMs);
+    if (gapMs > leaderStallMs) this.view.discountStall(gapMs - monitorTickMs);
+  }
+
   #tick(): void {
-    this.view.setTime(this.#options.runtime.nowMs());
+    this.#readClock();
     this.view.expireHeldLoads();
     this.planner.tick();
     this.#keyspaces.tick();
@@ -407,13 +426,13 @@ export class LeaderWork {
   }
 
   #checkSlowStores(): void {
-    this.view.setTime(this.#options.runtime.nowMs());
+    this.#readClock();
     this.view.areEvictionsPaused = this.settings.isPaused('evictions');
     this.#slowStoreWatch.check();
   }
 
   #schedule(): void {
-    this.view.setTime(this.#options.runtime.nowMs());
+    this.#readClock();
     this.planner.schedule();
   }
 

@@ -19,7 +19,7 @@ export interface GenerationCheckOptions {
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
-  readonly view: () => Pick<ClusterView, 'isPresent'> | null;
+  readonly view: () => Pick<ClusterView, 'hasRecentReport'> | null;
   /** Called when a store reports a later generation, except during start(). */
   readonly superseded: () => void;
   readonly fatal: (error: Error) => void;
@@ -112,7 +112,7 @@ export class GenerationCheck {
   }
 
   #isReporting(storeId: number): boolean {
-    return this.#options.view()?.isPresent(storeId) ?? false;
+    return this.#options.view()?.hasRecentReport(storeId) ?? false;
   }
 
   #doMostConfirm(): boolean {

@@ -18,6 +18,7 @@ import { hotShards } from './schedulers/hot_shards.js';
 import { relieveDisks } from './schedulers/relieve_disks.js';
 import { scatterKeyspaces } from './schedulers/scatter_keyspaces.js';
 import type { Scheduler } from './schedulers/scheduler.js';
+import { IdMap } from '../state/id_map.js';
 import { addInFlight } from '../view/store_loads.js';
 import type { ExplainContext } from './explain.js';
 
@@ -44,7 +45,7 @@ export class Planner {
   readonly controller: OperatorController;
   readonly blocked = new BlockedShards();
   #options: PlannerOptions;
-  readonly #toCheck = new Set<number>();
+  readonly #toCheck = new IdMap<true>();
   /** The shards of changed stores that have not been added to #toCheck yet, by store. */
   readonly #storesToCheck = new Map<number, Iterator<number>>();
   #patrol: IterableIterator<{ readonly shardId: number }> | null = null;
@@ -60,7 +61,7 @@ export class Planner {
       ...options,
       table: this.table,
       finished: (operator) => {
-        this.#toCheck.add(operator.plan.shardId);
+        this.#toCheck.set(operator.plan.shardId, true);
         options.finished(operator);
       },
     });
@@ -86,11 +87,20 @@ export class Planner {
     return { planning: this.context(), balance, blocked: this.blocked };
   }
 
-  /** Called when the shard has reported or its descriptor has changed. */
+  /** Called when the descriptor, the target or the health of the shard has changed. */
   shardChanged(shardId: number): void {
     this.#options.view.shardChanged(shardId);
+    this.shardReported(shardId, false);
+  }
+
+  /**
+   * Called after the view has counted a report. A routine one tells a new leader that nothing has changed.
+   * The patrol takes those that do not fit into the next tick, so that repairs do not queue behind them.
+   */
+  shardReported(shardId: number, isRoutine: boolean): void {
     this.controller.shardChanged(shardId);
-    if (this.table.onShard(shardId) === undefined) this.#toCheck.add(shardId);
+    if (isRoutine && this.#toCheck.size >= checksPerTickMax && !this.blocked.has(shardId)) return;
+    if (this.table.onShard(shardId) === undefined) this.#toCheck.set(shardId, true);
   }
 
   /** Called when a store's state has changed. Its shards are checked without waiting for the patrol. */
@@ -116,7 +126,7 @@ export class Planner {
     this.#fillFromPatrol();
     const context = this.context();
     let left = checksPerTickMax;
-    for (const shardId of this.#toCheck) {
+    for (const shardId of this.#toCheck.keys()) {
       if (left <= 0) break;
       this.#toCheck.delete(shardId);
       left -= this.#check(shardId, context);
@@ -188,7 +198,7 @@ export class Planner {
     let left = checksPerTickMax;
     for (const [storeId, shardIds] of this.#storesToCheck) {
       for (let next = shardIds.next(); next.done !== true; next = shardIds.next()) {
-        this.#toCheck.add(next.value);
+        this.#toCheck.set(next.value, true);
         if (--left === 0) return;
       }
       this.#storesToCheck.delete(storeId);
@@ -201,7 +211,7 @@ export class Planner {
     for (const shardId of this.#waiting) {
       if (left-- === 0) break;
       this.#waiting.delete(shardId);
-      this.#toCheck.add(shardId);
+      this.#toCheck.set(shardId, true);
     }
   }
 
@@ -211,10 +221,10 @@ export class Planner {
     if (left > 0) this.#patrol ??= state.shards.all();
     while (left > 0 && this.#patrol !== null) {
       const next = this.#patrol.next();
-      // The end of a pass also ends the patrol for this tick. A Map iterator sees insertions, so a pass
-      // misses no shard.
+      // The end of a pass also ends the patrol for this tick. A pass may miss a new shard, but that is
+      // checked as a changed one.
       if (next.done === true) this.#patrol = null;
-      else this.#toCheck.add(next.value.shardId);
+      else this.#toCheck.set(next.value.shardId, true);
       left--;
     }
   }

@@ -52,9 +52,12 @@ export function adminService(member: PlacementMember): AdminServer {
   return {
     createKeyspace: atLeader(member, methods.createKeyspace, (request, ctx) => makeKeyspace(ctx, request)),
     dropKeyspace: atLeader(member, methods.dropKeyspace, async ({ name }, { work, caller }) => {
-      const named = member.state.keyspaces.named(name);
+      const keyspace = member.state.keyspaces.named(name);
       // A repeated request waits for the drop that it began.
-      const keyspace = named?.isDropped === true ? named : member.state.keyspaces.findNamed(name);
+      if (keyspace === undefined || (keyspace.phase === 'planning' && keyspace.isDropped !== true)) {
+        const message = `no keyspace ${JSON.stringify(name)} to drop: see skerry keyspace list`;
+        throw new TypedFailure({ ...keyspaceNotFound(name, 0), message });
+      }
       await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
         removeKeyspace(member, { kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }),
       );

@@ -33,7 +33,8 @@ import {
   storeVersions,
 } from './store_checks.js';
 import { listRoutes, listStores } from './route_pages.js';
-import { paceStoreFrames, StoreSessionCall } from './store_session.js';
+import { StoreFrameQueue } from './store_frame_queue.js';
+import { StoreSessionCall } from './store_session.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
 function keyspaceRestoring(name: string): TypedError {
@@ -47,7 +48,7 @@ function keyspaceRestoring(name: string): TypedError {
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
-  const storeFrames = paceStoreFrames(member.options.runtime);
+  const storeFrames = new StoreFrameQueue(member.options.runtime);
   return {
     getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
       clusterId: reportedClusterId(ctx),
@@ -125,9 +126,8 @@ export function placementService(member: PlacementMember): PlacementServer {
         state.shards.findMergeTarget(shardId) ??
         (keyspaceId === 0 ? undefined : state.shards.at(keyspaceId, startKey));
       if (shard === undefined) {
-        throw new TypedFailure(
-          state.wasDropped(keyspaceId) ? keyspaceNotFound('', keyspaceId) : shardNotFound(shardId),
-        );
+        const owner = keyspaceId === 0 ? member.droppedShards.findKeyspace(shardId) : keyspaceId;
+        throw new TypedFailure(state.wasDropped(owner) ? keyspaceNotFound('', owner) : shardNotFound(shardId));
       }
       return { route: buildRoute(shard, member.leaders) };
     }),

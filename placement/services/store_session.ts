@@ -1,5 +1,4 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import type { Runtime } from '../../src/base/runtime.js';
 import { currentRunId } from '../../src/model/lineage.js';
 import {
   PlacementService,
@@ -10,9 +9,10 @@ import { DeferredRequest } from '../../src/net/transport/port/request_bounds.js'
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { closingFrame, redirect, type StoreSession } from '../leader/store_sessions.js';
-import { turnsBetweenFrames, waitingFramesMax } from '../limits.js';
-import { PacedWork, type Steps } from '../paced_work.js';
+import { largeFrameWork, waitingFramesMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import { authorizeRequest, findGenerationError, identifyCaller } from './call_guard.js';
+import type { StoreFrameQueue } from './store_frame_queue.js';
 import {
   findForeignStoreError,
   findLineageError,
@@ -27,28 +27,24 @@ type WaitingFrame = StoreSessionRequest | DeferredRequest<StoreSessionRequest>;
 /** The cost of decoding and handling a frame and each of its shard reports, in visits to a shard. */
 const workPerFrame = 32;
 const workPerReport = 8;
+/** The encoded size that causes about one unit of that work. */
+const bytesPerWork = 16;
 
-/**
- * Returns the queue that the frames of all stores share. Node.js accepts one connection per iteration of the
- * event loop. With a slice in every iteration, the stores that are still connecting would time out, and their
- * retries would fill the listen queue.
- */
-export function paceStoreFrames(runtime: Pick<Runtime, 'nextTurn'>): PacedWork {
-  const afterTurns = (turns: number, fn: () => void): void =>
-    runtime.nextTurn(turns === 1 ? fn : () => afterTurns(turns - 1, fn));
-  return new PacedWork({ nextTurn: (fn) => afterTurns(turnsBetweenFrames, fn) });
+function countWork({ shards, held, noLongerLed }: StoreSessionRequest): number {
+  return workPerFrame + workPerReport * shards.length + held.length + noLongerLed.length;
+}
+
+function isLarge(frame: WaitingFrame): boolean {
+  return (frame instanceof DeferredRequest ? frame.byteLength / bytesPerWork : countWork(frame)) >= largeFrameWork;
 }
 
 /**
  * Serves the stream of one store. The first frame identifies the store, and the session lasts until either
- * side closes it or leadership is lost.
- *
- * All stores report all of their shards to a new leader at once. Their frames therefore wait, undecoded, for
- * their turn in `paced`. Otherwise the reports would stall the leader, and cause the next election.
+ * side closes it or leadership is lost. Its frames wait, undecoded, for their turn in the shared queue.
  */
 export class StoreSessionCall {
   readonly #member: PlacementMember;
-  readonly #paced: PacedWork;
+  readonly #queue: StoreFrameQueue;
   readonly #call: SessionStream;
   /** A null stands for the end of the stream. */
   readonly #waiting: (WaitingFrame | null)[] = [];
@@ -56,19 +52,21 @@ export class StoreSessionCall {
   #runId = 0;
   #isTaking = false;
   #isPaused = false;
+  #hasBacklog = false;
   #hasEnded = false;
 
-  constructor(member: PlacementMember, paced: PacedWork, call: SessionStream) {
+  constructor(member: PlacementMember, queue: StoreFrameQueue, call: SessionStream) {
     this.#member = member;
-    this.#paced = paced;
+    this.#queue = queue;
     this.#call = call;
   }
 
   serve(): void {
     this.#call.on('data', (frame: WaitingFrame) => this.#enqueue(frame));
     this.#call.on('drain', () => this.#session?.drained());
-    // A store that has given up before its first frame was handled sends everything again.
-    const closed = (): void => (this.#session === null ? this.#end(null) : this.#enqueue(null));
+    // A store that has given up before it was admitted sends everything again.
+    const closed = (): void =>
+      this.#session === null || this.#queue.isQueued(this) ? this.#end(null) : this.#enqueue(null);
     for (const event of ['end', 'cancelled', 'error']) this.#call.on(event, closed);
   }
 
@@ -77,25 +75,39 @@ export class StoreSessionCall {
     this.#waiting.push(frame);
     if (!this.#isTaking) {
       this.#isTaking = true;
-      this.#paced.start(this.#takeWaiting());
+      this.#queue.paced.start(this.#takeWaiting());
     }
     if (this.#waiting.length === 0 || frame === null) return;
-    if (this.#session !== null) this.#member.leading?.frameQueued(this.#session);
+    this.#setBacklog(true);
     if (this.#session === null || this.#waiting.length >= waitingFramesMax) this.#setPaused(true);
   }
 
   *#takeWaiting(): Steps {
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
+    const resume = (): void => this.#queue.paced.start(this.#takeWaiting());
+    for (let taken = 1, [next] = this.#waiting; next !== undefined; taken++, [next] = this.#waiting) {
+      // The first frame needs no admission, because the leader does not know the store without it.
+      if (next !== null && this.#session !== null && isLarge(next) && !this.#queue.admit(this, resume)) return;
+      this.#waiting.shift();
       this.#setPaused(false);
       const frame = next instanceof DeferredRequest ? next.decode(this.#call) : next;
-      if (frame === null) break;
+      if (frame === null) {
+        this.#end(null);
+        return;
+      }
       this.#take(frame);
-      yield workPerFrame + workPerReport * frame.shards.length + frame.held.length + frame.noLongerLed.length;
-      if (this.#waiting.length > 0) continue;
-      this.#isTaking = false;
-      return;
+      this.#setBacklog(this.#waiting.length > 0);
+      yield countWork(frame);
+      // A store whose frames never run out must not keep the others waiting.
+      if (taken % waitingFramesMax === 0) this.#queue.release(this);
     }
-    this.#end(null);
+    this.#isTaking = false;
+    this.#queue.release(this);
+  }
+
+  #setBacklog(hasBacklog: boolean): void {
+    if (hasBacklog === this.#hasBacklog || this.#hasEnded) return;
+    this.#hasBacklog = hasBacklog;
+    if (this.#session !== null) this.#member.leading?.setBacklog(this.#session, hasBacklog);
   }
 
   #setPaused(isPaused: boolean): void {
@@ -143,6 +155,8 @@ export class StoreSessionCall {
       write: (response: StoreSessionResponse) => !call.destroyed && call.write(response),
       end: () => this.#end(null),
     };
+    if (this.#hasBacklog) work.firstFrameWaited();
+    this.#hasBacklog = false;
     const session = (this.#session = work.openSession(frame.storeId, sink, frame));
     work.frame(session, frame);
     work.sessionReady(frame.storeId, new Set(frame.held.map((h) => h.shardId)));
@@ -153,6 +167,7 @@ export class StoreSessionCall {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     this.#waiting.length = 0;
+    this.#queue.release(this);
     this.#setPaused(false);
     if (last !== null) this.#call.write(last);
     this.#call.end();

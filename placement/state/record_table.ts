@@ -1,6 +1,8 @@
-/** A table of records by id, in insertion order. */
+import { IdMap } from './id_map.js';
+
+/** A table of records by id, in the order of an IdMap. */
 export class RecordTable<T> {
-  protected readonly byId = new Map<number, T>();
+  protected readonly byId = new IdMap<T>();
 
   get size(): number {
     return this.byId.size;

@@ -15,6 +15,7 @@ import { SlowStores } from './slow_stores.js';
 import { type LinkObservation, StoreLinks } from './store_links.js';
 import { WallClocks } from './wall_clocks.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import { IdMap } from '../state/id_map.js';
 import { readSlowMarks } from '../state/slow_marks.js';
 import type { KeyspaceRecord, ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
@@ -54,7 +55,7 @@ interface HeldLoad {
 interface StoreObservation {
   readonly report: StoreReport;
   readonly atMs: number;
-  /** When a frame last arrived, if it had to wait behind others. Otherwise it equals `atMs`. */
+  /** The start of the store's silence. It is later than `atMs` after a backlog or a stall of the leader. */
   heardAtMs: number;
   /** When the session that sent this report closed, or null while it is open. */
   sessionEndedAtMs: number | null;
@@ -92,10 +93,14 @@ export class ClusterView {
   areEvictionsPaused = false;
   readonly #sinceMs: number;
   #now: number;
+  /** The start of the silence of the stores that have not reported yet. */
+  #listeningSinceMs: number;
+  /** The stores with frames that wait for the leader. */
+  readonly #backlogged = new Set<number>();
   readonly #observations = new Map<number, StoreObservation>();
   /** When this view first saw each store. It is the reference time until the store's first report. */
   readonly #firstSeenMs = new Map<number, number>();
-  readonly #statuses = new Map<number, ShardStatus>();
+  readonly #statuses = new IdMap<ShardStatus>();
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
   readonly #quarantined = new Map<number, QuarantinedReplica>();
   readonly #use = new StoreUsage();
@@ -120,6 +125,7 @@ export class ClusterView {
     this.times = options.times;
     this.#sinceMs = options.sinceMs;
     this.#now = options.sinceMs;
+    this.#listeningSinceMs = options.sinceMs;
     this.#firstReportAtMs = options.sinceMs;
     this.census = new ShardCensus(this);
     this.slowStores = new SlowStores(readSlowMarks(this.state.metadata), options.sinceMs);
@@ -191,14 +197,34 @@ export class ClusterView {
     return changed;
   }
 
-  /** Called when a frame of a store has to wait. The leader's own backlog must not disconnect the store. */
-  heardFrom(storeId: number): void {
+  /** A store is not silent while its frames wait for the leader. */
+  setBacklog(storeId: number, hasBacklog: boolean): void {
     const observation = this.#observations.get(storeId);
-    if (observation?.sessionEndedAtMs === null && this.isConnected(storeId)) observation.heardAtMs = this.#now;
+    if (observation?.sessionEndedAtMs !== null || !this.isConnected(storeId)) return;
+    observation.heardAtMs = this.#now;
+    if (hasBacklog) this.#backlogged.add(storeId);
+    else this.#backlogged.delete(storeId);
+  }
+
+  /** Restarts the time that the stores have for their first report, unless it has already passed. */
+  extendWarmUp(): void {
+    if (!this.isWarmedUp() && this.ageMs < firstReportsWaitMs) this.#listeningSinceMs = this.#now;
+  }
+
+  /** Takes a time in which the leader could not listen out of the silence of every store. */
+  discountStall(stallMs: number): void {
+    this.#listeningSinceMs += stallMs;
+    if (this.#firstReportAtMs !== null) this.#firstReportAtMs += stallMs;
+    for (const [storeId, atMs] of this.#firstSeenMs) this.#firstSeenMs.set(storeId, atMs + stallMs);
+    for (const observation of this.#observations.values()) {
+      observation.heardAtMs += stallMs;
+      if (observation.sessionEndedAtMs !== null) observation.sessionEndedAtMs += stallMs;
+    }
   }
 
   /** Called when a store's session closes. The store may reconnect shortly. */
   sessionEnded(storeId: number): void {
+    if (this.#backlogged.has(storeId)) this.setBacklog(storeId, false);
     const observation = this.#observations.get(storeId);
     if (observation !== undefined) observation.sessionEndedAtMs ??= this.#now;
   }
@@ -225,7 +251,8 @@ export class ClusterView {
       leaderStoreId: storeId,
       term: report.term,
     });
-    const { progress } = report;
+    // The decoder's array has room for 17 elements.
+    const progress = report.progress.slice();
     // Until a new leader has measured the size, keep the size that the former leader reported.
     const former = this.#statuses.get(reported.shardId);
     if (former === undefined) this.#noteFirstReport();
@@ -395,7 +422,9 @@ export class ClusterView {
   }
 
   #silenceMs(storeId: number): number {
-    return this.#now - (this.#observations.get(storeId)?.heardAtMs ?? this.#firstSeenMs.get(storeId) ?? this.#sinceMs);
+    if (this.#backlogged.has(storeId)) return 0;
+    const heardAtMs = this.#observations.get(storeId)?.heardAtMs;
+    return this.#now - (heardAtMs ?? Math.max(this.#firstSeenMs.get(storeId) ?? -Infinity, this.#listeningSinceMs));
   }
 
   /** True when the store reported to this view recently. */
@@ -411,7 +440,13 @@ export class ClusterView {
   isPresent(storeId: number): boolean {
     const observation = this.#observations.get(storeId);
     if (observation?.sessionEndedAtMs !== null || !this.isConnected(storeId)) return false;
-    return this.#now - observation.atMs <= missedReportsMax * observation.report.reportIntervalMs;
+    return this.#silenceMs(storeId) <= missedReportsMax * observation.report.reportIntervalMs;
+  }
+
+  /** Like isPresent(), but the leader's stalls and backlogs count as silence. */
+  hasRecentReport(storeId: number): boolean {
+    const limitMs = missedReportsMax * (this.report(storeId)?.reportIntervalMs ?? 0);
+    return this.isPresent(storeId) && this.heartbeatAgeMs(storeId) <= Math.min(limitMs, this.times.storeDisconnectMs);
   }
 
   /** Whether to show the store as connected. Unlike isConnected(), it notices a broken connection quickly. */
@@ -498,7 +533,7 @@ export class ClusterView {
 
   /** Whether every store has had time to report. Only then does a missing report indicate a failure. */
   isWarmedUp(): boolean {
-    if (this.#now - this.#sinceMs > this.times.storeDisconnectMs) return true;
+    if (this.#now - this.#listeningSinceMs > this.times.storeDisconnectMs) return true;
     for (const store of this.state.stores.all()) {
       if (store.state !== 'tombstone' && !this.#observations.has(store.storeId)) return false;
     }
@@ -509,8 +544,8 @@ export class ClusterView {
   hasShardReports(): boolean {
     if (!this.isWarmedUp()) return false;
     if (this.#firstReportAtMs === null) return true;
-    const isArriving = this.#now - this.#firstReportAtMs < firstReportsPauseMs && this.ageMs < firstReportsWaitMs;
-    if (isArriving && this.census.reported < this.state.shards.size) return false;
+    const isArriving = this.#now - this.#firstReportAtMs < firstReportsPauseMs || this.#backlogged.size > 0;
+    if (isArriving && this.ageMs < firstReportsWaitMs && this.census.reported < this.state.shards.size) return false;
     this.#firstReportAtMs = null;
     return true;
   }

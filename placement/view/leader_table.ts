@@ -1,3 +1,5 @@
+import { IdMap } from '../state/id_map.js';
+
 /** The leader of a shard, as its store or the placement leader reported it. */
 export interface ShardLeader {
   readonly leaderReplicaId: number;
@@ -7,7 +9,7 @@ export interface ShardLeader {
 
 /** Shard leaders, indexed by shard and by store. A report with an older term is ignored. */
 export class LeaderTable {
-  readonly #byShard = new Map<number, ShardLeader>();
+  readonly #byShard = new IdMap<ShardLeader>();
   readonly #byStore = new Map<number, Set<number>>();
 
   get(shardId: number): ShardLeader | undefined {

@@ -6,6 +6,7 @@ import { workPerTurnMax } from '../limits.js';
 import { advance, type Steps } from '../paced_work.js';
 import { labelsText, type PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import { IdMap } from '../state/id_map.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
 import { dependsOnOneZone, findDependentMachines, findSharedMachine, findSpreadLabel } from './failure_domains.js';
@@ -76,7 +77,7 @@ interface StoreFacts {
  */
 export class ShardCensus {
   readonly #view: CountedView;
-  readonly #entries = new Map<number, Entry>();
+  readonly #entries = new IdMap<Entry>();
   readonly #unhealthy: UnhealthyShards = { withoutLeader: 0, underReplicated: 0 };
   readonly #machines = new Map<string, number>();
   readonly #stores = new Map<number, StoreFacts>();

@@ -1,5 +1,6 @@
 import type { Replica } from '../../src/gen/skerry/v1/meta.js';
 import { hotShardOpsMin } from '../limits.js';
+import { IdMap } from '../state/id_map.js';
 
 /** The total size and load of the shards on a store. */
 export interface Usage {
@@ -26,7 +27,7 @@ const noShards: ReadonlySet<number> = new Set();
 
 /** Per-store totals that are updated incrementally, so that a balancing round need not visit every shard. */
 export class StoreUsage {
-  readonly #counted = new Map<number, ShardUsage>();
+  readonly #counted = new IdMap<ShardUsage>();
   readonly #sums = new Map<number, { bytes: number; work: number; busy: Set<number> }>();
 
   on(storeId: number): Usage {

@@ -4,6 +4,7 @@ import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
+import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import {
   type BootstrapResponse,
   type GetShardByIdRequest,
@@ -17,7 +18,7 @@ import {
 import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/net/rpc/channel.js';
 import { MemberRotation } from '../../src/net/rpc/member_rotation.js';
 import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
-import { foreignPlacementLogMs, placementDelays } from '../limits.js';
+import { foreignPlacementLogMs, leaderQueryMs, placementDelays } from '../limits.js';
 
 const limits = { timeoutMs: placementCallTimeoutMs };
 
@@ -26,10 +27,28 @@ export class PlacementCalls extends MemberRotation {
   readonly #runtime: Runtime;
   readonly #foreignLoggedAtMs = new Map<string, number>();
   #failures = 0;
+  #hasOneMember = false;
 
   constructor(addresses: readonly string[], runtime: Runtime) {
     super(addresses);
     this.#runtime = runtime;
+  }
+
+  override learn(list: MemberList): void {
+    super.learn(list);
+    if (list.version === this.version) this.#hasOneMember = list.members.length === 1;
+  }
+
+  /**
+   * Whether a member that does not respond is still the leader, as far as the others know. A new session
+   * would go to the same member, and add a connection and a full report to its load.
+   */
+  async isStillLeader(connector: Pick<RpcPlacementConnector, 'findLeader'>, address: string): Promise<boolean> {
+    const others = this.addresses.filter((other) => other !== address);
+    if (others.length === 0 || this.#hasOneMember) return true;
+    // If no other member responds, the network has probably failed, and a new connection recovers sooner.
+    const leader = await Promise.any(others.map((other) => connector.findLeader(other))).catch(() => '');
+    return leader === address;
   }
 
   /** Resets the backoff. The current member stays selected. */
@@ -90,7 +109,7 @@ export class PlacementCalls extends MemberRotation {
 }
 
 /** The interface of the connector, which tests replace. */
-export type PlacementConnector = Pick<RpcPlacementConnector, keyof RpcPlacementConnector>;
+export type PlacementConnector = Omit<RpcPlacementConnector, 'findLeader'>;
 
 /**
  * Reaches placement members by RPC, with one channel per address. A call rejects when its member cannot be
@@ -110,6 +129,13 @@ export class RpcPlacementConnector {
     const response = await channel.unary(PlacementService.bootstrap, {}, limits);
     if (response.error !== undefined || response.clusterVersion !== undefined) return response;
     return { ...response, clusterVersion: await probeUnreportedVersion(channel, placementCallTimeoutMs) };
+  }
+
+  /** Returns the address of the leader that a member follows, or an empty string. */
+  async findLeader(address: string): Promise<string> {
+    const call = this.#channel(address).unary(PlacementService.getClusterInfo, {}, { timeoutMs: leaderQueryMs });
+    const { members, leaderId } = await call;
+    return members.find(({ memberId }) => memberId === leaderId)?.address ?? '';
   }
 
   registerStore(address: string, request: RegisterStoreRequest): Promise<RegisterStoreResponse> {

@@ -12,7 +12,7 @@ import { assertRejects } from '../support/assertions.js';
 
 const none = Buffer.alloc(0);
 
-/** Four real stores and a placement member on a virtual clock. */
+/** Four real stores and a placement group on a virtual clock. */
 class Stage {
   readonly clock: VirtualClock;
   readonly cluster: SimCluster;
@@ -26,12 +26,12 @@ class Stage {
     this.client = client;
   }
 
-  static async begin(): Promise<Stage> {
+  static async begin(placements = 1): Promise<Stage> {
     const clock = new VirtualClock();
     const unexpected = (error: Error): never => {
       throw error;
     };
-    const plan = { ...planOf(3), stores: 4, placements: 1, clockDrift: 0, syncMs: 1 };
+    const plan = { ...planOf(3), stores: 4, placements, clockDrift: 0, syncMs: 1 };
     const cluster = new SimCluster(clock, plan, 3, { log: () => undefined, unexpected });
     await cluster.begin({ splitKeys: ['h', 'p'] });
     const runtime = new VirtualRuntime(clock, 5);
@@ -116,7 +116,10 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   const dropped = await clock.resolve(admin.dropKeyspace(keyspaceName));
   t.equal(dropped.keyspaceId, keyspaceId);
   await assertRejects(t, clock.resolve(client.get('a0')), { code: 'KEYSPACE_NOT_FOUND' });
-  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), { code: 'KEYSPACE_NOT_FOUND' });
+  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), {
+    code: 'KEYSPACE_NOT_FOUND',
+    message: /skerry keyspace list/,
+  });
   const askedFor = (id: number): Promise<string | undefined> => stage.errorOfShard(shardId, id);
   t.equal(await askedFor(keyspaceId), 'keyspaceNotFound');
   t.equal(
@@ -134,4 +137,26 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   await clock.until(() => disconnected.store !== null, 'the store is back');
   await stage.untilGone(keyspaceId);
   t.equal(cluster.shards().length, 2);
+});
+
+t.test('a replica without its first snapshot is removed although the leader changes during the drop', async (t) => {
+  const stage = await Stage.begin(3);
+  const { clock, cluster, admin } = stage;
+  const { keyspaceId, shardId, replicas } = must(cluster.shards()[0], 'a shard');
+  const free = must(
+    cluster.stores.find((store) => !replicas.some((r) => r.storeId === store.storeId)),
+    'a store without the shard',
+  );
+  const arriving = must(free.store, 'a running store').replicas;
+  arriving.acceptSnapshot = () => false;
+  const fromStoreId = must(replicas[1], 'a second replica').storeId;
+  await clock.resolve(admin.moveReplica({ shardId, fromStoreId, toStoreId: free.storeId, wait: false }));
+  await clock.until(() => arriving.machine(shardId)?.phase === 'uninitialized', 'the learner exists');
+  await clock.advance(1_000);
+  const leader = must(cluster.placementLeader(), 'a leader');
+  await clock.resolve(leader.proposer.propose({ kind: 'shrinkKeyspace', keyspaceId, count: 1 }));
+  await clock.advance(200);
+  cluster.placements.find(({ member }) => member === leader)?.kill();
+  await stage.untilGone(keyspaceId);
+  t.equal(arriving.machine(shardId), undefined);
 });

@@ -72,7 +72,11 @@ export class LargeCluster implements Disposable {
         return ((await once(child, 'message')) as [LoopUse])[0];
       }),
     );
-    return { cpuMs: uses.reduce((sum, use) => sum + use.cpuMs, 0), stallMs: Math.max(...uses.map((u) => u.stallMs)) };
+    return {
+      cpuMs: uses.reduce((sum, use) => sum + use.cpuMs, 0),
+      stallMs: Math.max(...uses.map((use) => use.stallMs)),
+      collectionMs: Math.max(...uses.map((use) => use.collectionMs)),
+    };
   }
 
   killLeader(): void {

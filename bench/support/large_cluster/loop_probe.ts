@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { PerformanceObserver } from 'node:perf_hooks';
 import { isMainThread } from 'node:worker_threads';
 
 /**
@@ -8,6 +9,8 @@ import { isMainThread } from 'node:worker_threads';
 export interface LoopUse {
   readonly cpuMs: number;
   readonly stallMs: number;
+  /** The longest garbage collection, in elapsed time. */
+  readonly collectionMs: number;
 }
 
 if (isMainThread) {
@@ -18,10 +21,14 @@ if (isMainThread) {
     stallMs = Math.max(stallMs, nowMs - lastMs);
     lastMs = nowMs;
   };
+  let collectionMs = 0;
+  new PerformanceObserver((list) => {
+    for (const { duration } of list.getEntries()) collectionMs = Math.max(collectionMs, duration);
+  }).observe({ type: 'gc' });
   setInterval(sample, 5).unref();
   process.on('message', () => {
     sample();
-    process.send?.({ cpuMs: lastMs - sinceMs, stallMs } satisfies LoopUse);
-    [sinceMs, stallMs] = [lastMs, 0];
+    process.send?.({ cpuMs: lastMs - sinceMs, stallMs, collectionMs } satisfies LoopUse);
+    [sinceMs, stallMs, collectionMs] = [lastMs, 0, 0];
   });
 }

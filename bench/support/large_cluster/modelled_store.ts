@@ -1,10 +1,10 @@
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { PlacementService, StoreSessionRequest, StoreSessionResponse } from '../../../src/gen/skerry/v1/placement.js';
-import type { RpcChannel, RpcStream } from '../../../src/net/rpc/channel.js';
+import type { Dial, RpcChannel, RpcStream } from '../../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 import { reportDelayMs, sessionFrameShardsMax } from '../../../store/limits.js';
-import { PlacementCalls } from '../../../store/placement/placement_calls.js';
+import { PlacementCalls, RpcPlacementConnector } from '../../../store/placement/placement_calls.js';
 import { clusterId, type Layout } from './layout.js';
 
 export const runtime = nodeRuntime();
@@ -18,6 +18,10 @@ export class ModelledStore {
   receivedBytes = 0;
   readonly #calls: PlacementCalls;
   readonly #channels = new Map<string, RpcChannel>();
+  readonly #dial: Dial = dialGrpc(runtime, null, 'ping', (address) =>
+    this.#calls.isStillLeader(this.#connector, address),
+  );
+  readonly #connector = new RpcPlacementConnector(this.#dial);
   readonly #hello: Buffer;
   readonly #frames: Buffer[] = [];
   readonly #heartbeat: () => Buffer;
@@ -59,10 +63,11 @@ export class ModelledStore {
     clearInterval(this.#beat);
     this.#stream?.cancel();
     for (const channel of this.#channels.values()) channel.close();
+    this.#connector.close();
   }
 
   #connect(address: string): void {
-    const channel = this.#channels.get(address) ?? dialGrpc(runtime)(address);
+    const channel = this.#channels.get(address) ?? this.#dial(address);
     this.#channels.set(address, channel);
     let isOpen = false;
     const retry = (leader: string): void => {

@@ -13,7 +13,7 @@ import { sharedClass } from '../../base/shared_class.js';
  * to that store (own_store.ts).
  *
  * Nothing is sent until `connected` has resolved to null. A connection attempt times out after 2 s, which
- * fails all calls that are waiting for it.
+ * fails all calls that are waiting for it. Only a store waits longer, for a busy placement leader.
  *
  * Clients and stores choose a placement member with member_rotation.ts. Raft traffic uses src/net/transport
  * instead of this module.

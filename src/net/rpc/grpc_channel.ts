@@ -15,6 +15,8 @@ import {
   pingIntervalMs,
   pingTimeoutMs,
   receiveWindowBytes,
+  slowAcceptMsMax,
+  slowPingMsMax,
 } from './limits.js';
 
 type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
@@ -22,9 +24,25 @@ type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
 /** A proxy for HTTP/2 answers pings in place of a frozen server, but it forwards a call. */
 type LivenessCheck = 'ping' | 'call';
 
+/**
+ * Decides whether open calls keep waiting for a server that has not responded in time. It is asked again
+ * after each `pingTimeoutMs`, and must resolve before that.
+ */
+export type IsWorthWaiting = (address: string) => Promise<boolean>;
+
+interface Liveness {
+  readonly check: LivenessCheck;
+  readonly isWorthWaiting: IsWorthWaiting | undefined;
+}
+
 /** Returns a Dial for gRPC channels. They are unencrypted if `tls` is null. */
-export function dialGrpc(runtime: ChannelRuntime, tls: TlsDialler | null = null, check: LivenessCheck = 'ping'): Dial {
-  return (address) => new GrpcChannel(address, runtime, tls, check);
+export function dialGrpc(
+  runtime: ChannelRuntime,
+  tls: TlsDialler | null = null,
+  check: LivenessCheck = 'ping',
+  isWorthWaiting?: IsWorthWaiting,
+): Dial {
+  return (address) => new GrpcChannel(address, runtime, tls, { check, isWorthWaiting });
 }
 
 /** A gRPC client built directly on node:http2. */
@@ -32,15 +50,15 @@ class GrpcChannel implements RpcChannel {
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
   readonly #tls: TlsDialler | null;
-  readonly #check: LivenessCheck;
+  readonly #liveness: Liveness;
   #connection: Connection | null = null;
   #closed = false;
 
-  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, check: LivenessCheck) {
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, liveness: Liveness) {
     this.#address = address;
     this.#runtime = runtime;
     this.#tls = tls;
-    this.#check = check;
+    this.#liveness = liveness;
   }
 
   connected(timeoutMs: number): Promise<string | null> {
@@ -118,7 +136,7 @@ class GrpcChannel implements RpcChannel {
   #currentConnection(): Connection {
     if (this.#connection !== null && (this.#closed || !this.#connection.isExhausted)) return this.#connection;
     this.#connection?.close();
-    this.#connection = new Connection(this.#address, this.#runtime, this.#tls, this.#check);
+    this.#connection = new Connection(this.#address, this.#runtime, this.#tls, this.#liveness);
     if (this.#closed) this.#connection.close();
     return this.#connection;
   }
@@ -154,7 +172,7 @@ class Connection {
   readonly ready: Promise<string | null>;
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
-  readonly #check: LivenessCheck;
+  readonly #liveness: Liveness;
   readonly #socket: Socket;
   readonly #session: ClientHttp2Session;
   #resolveReady: (problem: string | null) => void = () => undefined;
@@ -167,10 +185,10 @@ class Connection {
   /** Whether the timer waits for the next ping of an idle connection. */
   #isIdle = false;
 
-  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, check: LivenessCheck) {
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, liveness: Liveness) {
     this.#address = address;
     this.#runtime = runtime;
-    this.#check = check;
+    this.#liveness = liveness;
     this.ready = new Promise((resolve) => (this.#resolveReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
     if (!isAddress) this.#reason = 'its address is not host:port';
@@ -188,7 +206,9 @@ class Connection {
       settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
     protectSession(this.#session);
-    this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without a response`));
+    this.#schedule(connectAttemptMs, () =>
+      this.#handleSilence(`${connectAttemptMs} ms without a response`, this.#socket.connecting ? 0 : slowAcceptMsMax),
+    );
     this.#session.on('error', (error: Error) => this.#destroy(describeError(error)));
     this.#session.once('connect', () => {
       // Node.js also emits this event on a destroyed session.
@@ -326,7 +346,7 @@ class Connection {
       const onPong = (error: Error | null): void => {
         if (error === null && this.#state === 'open') this.#schedulePing();
       };
-      if (this.#check === 'ping') this.#session.ping(onPong);
+      if (this.#liveness.check === 'ping') this.#session.ping(onPong);
       else if (!this.#session.closed) this.#callHealthService(() => onPong(null));
     });
   }
@@ -337,8 +357,23 @@ class Connection {
   #awaitPong(): void {
     const { bytesRead } = this.#socket;
     this.#schedule(pingTimeoutMs, () => {
-      if (this.#check === 'call' && this.#socket.bytesRead > bytesRead) this.#awaitPong();
-      else this.#destroy('no response to a ping');
+      if (this.#liveness.check === 'call' && this.#socket.bytesRead > bytesRead) this.#awaitPong();
+      else this.#handleSilence('no response to a ping', slowPingMsMax);
+    });
+  }
+
+  /** Destroys the connection, unless its calls should wait for the server, for at most `leftMs`. */
+  #handleSilence(reason: string, leftMs: number): void {
+    const { isWorthWaiting } = this.#liveness;
+    if (isWorthWaiting === undefined || leftMs <= 0 || this.#calls.size === 0) {
+      this.#destroy(reason);
+      return;
+    }
+    this.#schedule(pingTimeoutMs, () => this.#handleSilence(reason, leftMs - pingTimeoutMs));
+    const timer = this.#timer;
+    void isWorthWaiting(this.#address).then((isWorth) => {
+      // A response has replaced the timer.
+      if (!isWorth && this.#timer === timer) this.#destroy(reason);
     });
   }
 

@@ -8,6 +8,10 @@ export const pingIntervalMs = 1_000;
 export const idlePingIntervalMs = 20_000;
 /** A connection is closed if a ping is not acknowledged within this time. */
 export const pingTimeoutMs = 1_000;
+/** How much longer a ping may take if the server is worth waiting for. The network may have failed. */
+export const slowPingMsMax = 10_000;
+/** The same for the server's settings. The connection then waits in its listen queue. */
+export const slowAcceptMsMax = 30_000;
 /**
  * How long open calls may continue after either side began to close the connection. Such a connection
  * cannot be pinged, so a silent server would otherwise keep it open indefinitely.

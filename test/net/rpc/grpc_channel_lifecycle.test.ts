@@ -6,13 +6,15 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { Runtime } from '../../../src/base/runtime.js';
 import type { RpcChannel } from '../../../src/net/rpc/channel.js';
-import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
+import { dialGrpc, type IsWorthWaiting } from '../../../src/net/rpc/grpc_channel.js';
 import {
   closeGraceMs,
   connectAttemptMs,
   idlePingIntervalMs,
   pingIntervalMs,
   pingTimeoutMs,
+  slowAcceptMsMax,
+  slowPingMsMax,
 } from '../../../src/net/rpc/limits.js';
 import { eventually } from '../../cluster/support.js';
 import { assertRejects } from '../../support/assertions.js';
@@ -51,7 +53,7 @@ async function listen(test: Test, server: Server): Promise<number> {
 }
 
 /** A channel to an HTTP/2 server that completes no call, through a relay that can stop forwarding. */
-async function setUp(test: Test, host = '127.0.0.1') {
+async function setUp(test: Test, host = '127.0.0.1', isWorthWaiting?: IsWorthWaiting) {
   const server = createHttp2Server();
   server.on('stream', (stream) => stream.on('error', () => undefined));
   const serverPort = await listen(test, server);
@@ -65,7 +67,7 @@ async function setUp(test: Test, host = '127.0.0.1') {
   const port = await listen(test, relay);
   const sockets = followClientSockets(test, port);
   const timers = new ManualTimers();
-  const channel = dialGrpc(timers)(`${host}:${port}`);
+  const channel = dialGrpc(timers, null, 'ping', isWorthWaiting)(`${host}:${port}`);
   test.teardown(() => channel.close());
   const silence = (): void => relayed.forEach((socket) => socket.unpipe().resume());
   const released = async (): Promise<void> => {
@@ -164,6 +166,45 @@ t.test('a dead connection is detected even if every call times out before a ping
     for (let turn = 0; turn < 10; turn++) await nextTurn();
   }
   await released();
+});
+
+t.test('a stream waits for a silent server while that is worthwhile, up to a limit', async (t) => {
+  for (const worthMs of [3 * pingTimeoutMs, Infinity]) {
+    let waitedMs = 0;
+    const { channel, timers, silence, released } = await setUp(t, '127.0.0.1', () =>
+      Promise.resolve(waitedMs < worthMs),
+    );
+    t.equal(await channel.connected(60_000), null);
+    const closed = openStream(channel);
+    silence();
+    timers.advance(pingIntervalMs);
+    for (waitedMs = -pingTimeoutMs; timers.pending.size > 0; await nextTurn()) {
+      waitedMs += pingTimeoutMs;
+      timers.advance(pingTimeoutMs);
+    }
+    t.equal(waitedMs, Math.min(worthMs, slowPingMsMax));
+    t.match(await closed, /no response to a ping/);
+    await released();
+  }
+});
+
+t.test('a stream keeps its place in the listen queue of a server that is worth waiting for', async (t) => {
+  const queue = createServer({ pauseOnConnect: true });
+  const port = await listen(t, queue);
+  const sockets = followClientSockets(t, port);
+  const timers = new ManualTimers();
+  const channel = dialGrpc(timers, null, 'ping', () => Promise.resolve(true))(`127.0.0.1:${port}`);
+  t.teardown(() => channel.close());
+  const queued = once(queue, 'connection');
+  void openStream(channel);
+  const [socket] = (await queued) as [Socket];
+  await eventually('the kernel has connected', () => sockets.every((s) => !s.connecting) || null, 10_000);
+  for (let ms = 0; ms < slowAcceptMsMax; ms += pingTimeoutMs) timers.advance(pingTimeoutMs);
+  createHttp2Server()
+    .on('stream', (stream) => stream.on('error', () => undefined))
+    .emit('connection', socket);
+  t.equal(await channel.connected(60_000), null);
+  t.equal(sockets.length, 1);
 });
 
 t.test('a dead connection is released although no call uses it', async (t) => {

@@ -95,3 +95,21 @@ t.test('a shard lookup switches members if one fails or does not know the shard'
 t.test('a permanent error is a PlacementRejection', async (t) => {
   await assertRejects(t, ask([failedPrecondition('STORE_REMOVED')]), PlacementRejection);
 });
+
+t.test('a store waits for a silent member only if no other one can have become the leader', async (t) => {
+  const runtime = new VirtualRuntime(new VirtualClock(), 1);
+  const ask = (members: PlacementCalls, leaders: Record<string, string>): Promise<boolean> => {
+    const findLeader = (address: string): Promise<string> =>
+      address in leaders ? Promise.resolve(leaders[address] ?? '') : Promise.reject(new Error('no response'));
+    return members.isStillLeader({ findLeader }, 'a:1');
+  };
+  const three = new PlacementCalls(['a:1', 'b:1', 'c:1'], runtime);
+  t.ok(await ask(three, { 'c:1': 'a:1' }));
+  t.notOk(await ask(three, { 'b:1': 'c:1' }), 'another member leads');
+  t.notOk(await ask(three, { 'b:1': '' }), 'an election has begun');
+  t.notOk(await ask(three, {}), 'no member responds');
+  t.ok(await ask(new PlacementCalls(['a:1'], runtime), {}));
+  const aliased = new PlacementCalls(['alias:1'], runtime);
+  aliased.learn({ members: [{ memberId: 1, address: 'a:1' }], version: 1, nextMemberId: 2, transportId: 1 });
+  t.ok(await ask(aliased, {}), 'the only member has two addresses');
+});

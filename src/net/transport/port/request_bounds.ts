@@ -39,7 +39,7 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
       }
     };
     const requestDeserialize = deferredMethods.has(method)
-      ? (bytes: Buffer): object => new DeferredRequest(() => decodeOrReject(bytes))
+      ? (bytes: Buffer): object => new DeferredRequest(bytes.length, () => decodeOrReject(bytes))
       : decodeOrReject;
     const responseSerialize = (response: object): Buffer => {
       const bytes = method.responseSerialize(response);
@@ -62,9 +62,11 @@ export function deferDecoding<Method extends { readonly requestStream: true }>(m
 
 /** A streamed message that its handler decodes when it has the time. The usual bounds apply. */
 export class DeferredRequest<Request> {
+  readonly byteLength: number;
   readonly #decode: () => object;
 
-  constructor(decode: () => object) {
+  constructor(byteLength: number, decode: () => object) {
+    this.byteLength = byteLength;
     this.#decode = decode;
   }
 
