@@ -295,7 +295,7 @@ export class Store {
       quarantinedCount: this.replicas.quarantinedCount,
       diskStalled,
       splitsByLoad: true,
-      accelerated: this.replicas.engine.isAccelerated,
+      accelerated: this.replicas.engine.stats.isAccelerated,
       membersVersion: this.addresses.membersVersion,
       reportIntervalMs: this.#parts.reportIntervalMs,
       address: registration.address,

@@ -1,7 +1,7 @@
 import { Registry } from 'prom-client';
 import type { BucketCounts } from '../src/base/bucket_counts.js';
 import { realNowMs } from '../src/base/real_time.js';
-import type { CacheStats } from '../src/storage/engine.js';
+import { cacheOf } from '../src/storage/cached_engine.js';
 import type { RaftLog } from '../src/consensus/log/raft_log.js';
 import {
   type AddMetric,
@@ -163,8 +163,6 @@ function inSeconds({ bounds, cumulative, sum }: BucketCounts): HistogramCounts {
   };
 }
 
-const noCache: CacheStats = { hits: 0, misses: 0, entries: 0, bytes: 0 };
-
 function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): void {
   const kv = store.kv.counters;
   histogram('write_seconds', 'Write latency on this store, from proposal to apply.', () =>
@@ -209,20 +207,20 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   gauge(
     'engine_compaction_debt_bytes',
     'Estimated bytes that RocksDB still has to compact.',
-    () => engine.compactionStats.debtBytes,
+    () => engine.stats.debtBytes,
   );
-  gauge('engine_level0_files', 'Table files in level 0 of RocksDB.', () => engine.compactionStats.level0Files);
+  gauge('engine_level0_files', 'Table files in level 0 of RocksDB.', () => engine.stats.level0Files);
   gauge(
     'engine_reader_threads',
     'Threads that read concurrently because the disk is slow.',
-    () => engine.readerThreads,
+    () => engine.stats.readerThreads,
   );
-  gauge('engine_accelerated', '1 if the engine uses the native accelerator.', () => Number(engine.isAccelerated));
-  const cache = (): CacheStats => engine.cacheStats ?? noCache;
-  counter('value_cache_hits_total', 'Values read from the in-process cache.', () => cache().hits);
-  counter('value_cache_misses_total', 'Values read from the engine.', () => cache().misses);
-  gauge('value_cache_bytes', 'Bytes used by the value cache.', () => cache().bytes);
-  gauge('value_cache_entries', 'Values in the cache.', () => cache().entries);
+  gauge('engine_accelerated', '1 if the engine uses the native accelerator.', () => Number(engine.stats.isAccelerated));
+  const cache = cacheOf(engine);
+  counter('value_cache_hits_total', 'Values read from the in-process cache.', () => cache.cacheStats.hits);
+  counter('value_cache_misses_total', 'Values read from the engine.', () => cache.cacheStats.misses);
+  gauge('value_cache_bytes', 'Bytes used by the value cache.', () => cache.cacheStats.bytes);
+  gauge('value_cache_entries', 'Values in the cache.', () => cache.cacheStats.entries);
   gauge('placement_session_up', '1 while a session with placement is open.', () => (store.session.connected ? 1 : 0));
 }
 

@@ -1,13 +1,11 @@
 import { assert, must } from '../base/assert.js';
 import { inRange } from '../model/encoded_key.js';
+import { type EncodedPage, type EncodedScan, type PageEncoder, scanEncoded } from './encoded_page.js';
 import type {
-  CacheStats,
-  CompactionStats,
-  EncodedPage,
-  EncodedScan,
   Engine,
   EngineBatch,
   EngineLoader,
+  EngineStats,
   EngineView,
   LoadTarget,
   RangeSize,
@@ -18,6 +16,54 @@ import { getManyBytesMax, getManyKeysMax, heldBytesMax, heldOperationsMax, heldO
 import { deleteRangeOp, OpBatch, putOp } from './op_batch.js';
 import { checkTotalSize } from './scan_options.js';
 import { ValueCache } from './value_cache.js';
+
+/** What the value cache of an engine offers beyond Engine. */
+export interface EngineCache {
+  readonly cacheStats: CacheStats;
+  /**
+   * Makes the batch's operations visible to reads without writing it yet. The caller still owns the batch,
+   * and may add operations and hold it again. Only one batch can be held at a time.
+   *
+   * Returns false if the caller must write the batch now, because it is full or the engine has no cache.
+   * Otherwise the engine calls `flush` if a later call depends on the batch, and the caller must then write
+   * it synchronously.
+   */
+  hold(batch: EngineBatch, flush: () => void): boolean;
+  /** Makes the holder write the held batch, if there is one. */
+  writeHeld(): void;
+  /**
+   * Returns the result of getMany() synchronously if all keys are cached, and null otherwise. The values are
+   * views that are valid only until the next write(), hold(), getMany() or await. Copy them to keep them.
+   */
+  getNow(keys: readonly Buffer[], bytesMax?: number): (Buffer | null)[] | null;
+  /** A counter of the writes since the engine was opened. */
+  readonly writeStamp: number;
+  /** Returns a stamp after which the key has not been written, or Infinity if that is not tracked. */
+  findLastWriteStamp(key: Buffer): number;
+}
+
+interface CacheStats {
+  /** The number of point reads that hit and missed the cache. */
+  readonly hits: number;
+  readonly misses: number;
+  readonly entries: number;
+  readonly bytes: number;
+}
+
+const noCache: EngineCache = {
+  cacheStats: { hits: 0, misses: 0, entries: 0, bytes: 0 },
+  // Reads could not see a held batch, so it must be written immediately.
+  hold: () => false,
+  writeHeld: () => undefined,
+  getNow: () => null,
+  writeStamp: 0,
+  findLastWriteStamp: () => Infinity,
+};
+
+/** Returns the engine's value cache. For an engine without one, the result behaves like a cache of size 0. */
+export function cacheOf(engine: Engine): EngineCache {
+  return engine instanceof CachedEngine ? engine : noCache;
+}
 
 /** A batch that is visible to reads but not written yet. It still belongs to the caller of hold(). */
 interface HeldBatch {
@@ -36,7 +82,7 @@ interface HeldBatch {
  * batch to be written if that batch may contain one of the keys (INV-21). After the engine fails or is
  * closed, the cache serves nothing. Scans and views bypass the cache.
  */
-export class CachedEngine implements Engine {
+export class CachedEngine implements Engine, EngineCache, PageEncoder {
   readonly #inner: Engine;
   readonly #cache: ValueCache;
   readonly #loading = new Set<readonly LoadTarget[]>();
@@ -56,22 +102,14 @@ export class CachedEngine implements Engine {
     return this.#inner.usable;
   }
 
-  get compactionStats(): CompactionStats {
-    return this.#inner.compactionStats;
-  }
-
-  get isAccelerated(): boolean {
-    return this.#inner.isAccelerated;
+  get stats(): EngineStats {
+    return this.#inner.stats;
   }
 
   get cacheStats(): CacheStats {
     const hits = this.#hits;
     const misses = this.#misses;
     return { hits, misses, entries: this.#cache.size, bytes: this.#cache.bytes };
-  }
-
-  get readerThreads(): number {
-    return this.#inner.readerThreads;
   }
 
   get writeBacklogBytes(): number {
@@ -182,7 +220,7 @@ export class CachedEngine implements Engine {
   scanEncoded(options: EncodedScan): Promise<EncodedPage> {
     this.#heldOperations = heldOperationsMin;
     this.writeHeld();
-    return this.#inner.scanEncoded(options);
+    return scanEncoded(this.#inner, options);
   }
 
   openView(): Promise<EngineView> {

@@ -1,8 +1,30 @@
 import { encodeRowsResult } from '../net/wire/read_codec.js';
 import { mayExpire } from '../net/wire/row_codec.js';
-import type { EncodedPage, EncodedScan, RangePage } from './engine.js';
+import type { Engine, RangePage, RangeScan } from './engine.js';
 import { toEncodedKey } from './keys.js';
 import { keyAfter } from '../model/encoded_key.js';
+
+export interface EncodedScan extends RangeScan {
+  /** The offset of the user key in the engine keys of the range. */
+  readonly userKeyAt: number;
+}
+
+export interface EncodedPage extends Pick<RangePage, 'isLate'> {
+  /** A RowsResult (src/net/wire/read_codec.ts). It includes expired rows. */
+  readonly body: Buffer;
+  /** True if a row of the page has an expiry. */
+  readonly mayExpire: boolean;
+}
+
+/** An engine that encodes pages in its storage thread, so that the event loop does no work per row. */
+export interface PageEncoder {
+  scanEncoded(options: EncodedScan): Promise<EncodedPage>;
+}
+
+/** Like Engine.scan() over data rows, but returns the page as the response to a client. */
+export function scanEncoded(engine: Engine & Partial<PageEncoder>, options: EncodedScan): Promise<EncodedPage> {
+  return engine.scanEncoded?.(options) ?? engine.scan(options).then((page) => encodePage(page, options));
+}
 
 const noKey = Buffer.alloc(0);
 

@@ -14,18 +14,15 @@ import type { RowRange } from './keys.js';
  *
  * Keys are 1 to 8192 bytes long. Keys that start with a zero byte are reserved for the engine. Range bounds
  * may be any bytes up to that length. All rejections are EngineErrors.
+ *
+ * Two faster paths are separate from this interface, and work with every engine: the value cache (cacheOf in
+ * cached_engine.ts), and pages that are encoded for a client (scanEncoded in encoded_page.ts).
  */
 export interface Engine {
   /** False once the engine has failed or close() was called. */
   readonly usable: boolean;
-  /** True if the engine uses the native accelerator (accelerator/accelerator.ts). */
-  readonly isAccelerated: boolean;
-  /** Statistics of the value cache, or null if this engine has none. */
-  readonly cacheStats: CacheStats | null;
-  /** The state of compaction as of the last diskBytes(). */
-  readonly compactionStats: CompactionStats;
-  /** The threads that read while the disk is slow, as of the latest reply. */
-  readonly readerThreads: number;
+  /** For monitoring only. No result of another call depends on these figures. */
+  readonly stats: EngineStats;
   newBatch(): EngineBatch;
   /**
    * The bytes of batches whose write() has not settled. Callers that do not await their writes must apply
@@ -35,28 +32,8 @@ export interface Engine {
   readonly writeBacklogBytes: number;
   /** Applies the batch atomically. The engine takes ownership of the batch; do not use it again. */
   write(batch: EngineBatch): Promise<void>;
-  /**
-   * Makes the batch's operations visible to reads without writing it yet. The caller still owns the batch,
-   * and may add operations and hold it again. Only one batch can be held at a time.
-   *
-   * Returns false if the caller must write() the batch now, because it is full or the engine has no cache.
-   * Otherwise the engine calls `flush` if a later call depends on the batch, and the caller must then write()
-   * it synchronously.
-   */
-  hold(batch: EngineBatch, flush: () => void): boolean;
-  /** Makes the holder write the held batch, if there is one. */
-  writeHeld(): void;
   /** A durability barrier over all earlier writes. */
   sync(): Promise<void>;
-  /**
-   * Returns the result of getMany() synchronously if all keys are cached, and null otherwise. The values are
-   * views that are valid only until the next write(), hold(), getMany() or await. Copy them to keep them.
-   */
-  getNow(keys: readonly Buffer[], bytesMax?: number): (Buffer | null)[] | null;
-  /** A counter of the writes since the engine was opened. */
-  readonly writeStamp: number;
-  /** Returns a stamp after which the key has not been written, or Infinity if that is not tracked. */
-  findLastWriteStamp(key: Buffer): number;
   /**
    * Returns one value per key, in the order given, with null for absent keys. They are views into one
    * buffer, so copy any that you keep for long. Rejects with `tooLarge` above `bytesMax` (default
@@ -68,11 +45,6 @@ export interface Engine {
    * the disk or skips many tombstones lets later calls run first, and may see their writes (`isLate`).
    */
   scan(options: RangeScan): Promise<RangePage>;
-  /**
-   * Like scan() over data rows, but returns the page as the response to a client. The storage thread encodes
-   * it, so the event loop does no work per row.
-   */
-  scanEncoded(options: EncodedScan): Promise<EncodedPage>;
   /**
    * Opens a consistent snapshot that includes all writes issued before this call. The caller must close it.
    * Rejects with `tooManyViews` if openViewsMax are open. A view's reads may settle after later engine calls.
@@ -98,19 +70,19 @@ export interface Engine {
   close(): Promise<void>;
 }
 
-export interface CacheStats {
-  /** The number of point reads that hit and missed the cache. */
-  readonly hits: number;
-  readonly misses: number;
-  readonly entries: number;
-  readonly bytes: number;
-}
-
 export interface CompactionStats {
   /** RocksDB's estimate of the bytes that compactions must rewrite until no level exceeds its target. */
   readonly debtBytes: number;
   /** A read may have to search every file in level 0. */
   readonly level0Files: number;
+}
+
+/** The state of compaction is as of the last diskBytes(). */
+export interface EngineStats extends CompactionStats {
+  /** True if the engine uses the native accelerator (accelerator/accelerator.ts). */
+  readonly isAccelerated: boolean;
+  /** The threads that read while the disk is slow, as of the latest reply. */
+  readonly readerThreads: number;
 }
 
 export interface RangeSize {
@@ -173,18 +145,6 @@ export interface RangePage {
   readonly more: boolean;
   /** Present if the page may include writes that were issued after the scan. */
   readonly isLate?: true;
-}
-
-export interface EncodedScan extends RangeScan {
-  /** The offset of the user key in the engine keys of the range. */
-  readonly userKeyAt: number;
-}
-
-export interface EncodedPage extends Pick<RangePage, 'isLate'> {
-  /** A RowsResult (src/net/wire/read_codec.ts). It includes expired rows. */
-  readonly body: Buffer;
-  /** True if a row of the page has an expiry. */
-  readonly mayExpire: boolean;
 }
 
 /** A consistent snapshot of the engine, unaffected by later writes. */

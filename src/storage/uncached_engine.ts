@@ -1,11 +1,8 @@
-import { encodePage } from './encoded_page.js';
 import {
-  type CompactionStats,
-  type EncodedPage,
-  type EncodedScan,
   type EngineBatch,
   EngineError,
   type EngineLoader,
+  type EngineStats,
   type EngineView,
   type LoadTarget,
   type RangePage,
@@ -18,10 +15,7 @@ import { packPage, unpackPage } from './rocksdb/rocksdb_protocol.js';
 
 /** The base class of engines that have no value cache. */
 export abstract class UncachedEngine {
-  readonly cacheStats = null;
-  compactionStats: CompactionStats = { debtBytes: 0, level0Files: 0 };
-  readerThreads = 0;
-  readonly isAccelerated: boolean = false;
+  stats: EngineStats = { debtBytes: 0, level0Files: 0, isAccelerated: false, readerThreads: 0 };
   writeBacklogBytes = 0;
   /** The first fatal failure: every later call is rejected with it (INV-24). */
   protected failure: EngineError | null = null;
@@ -43,27 +37,6 @@ export abstract class UncachedEngine {
 
   newBatch(): EngineBatch {
     return new OpBatch(this.slabs);
-  }
-
-  /** Without a cache, reads cannot see a held batch, so it must be written immediately. */
-  hold(): boolean {
-    return false;
-  }
-
-  writeHeld(): void {
-    // Nothing is held.
-  }
-
-  getNow(): null {
-    return null;
-  }
-
-  get writeStamp(): number {
-    return 0;
-  }
-
-  findLastWriteStamp(): number {
-    return Infinity;
   }
 
   close(): Promise<void> {
@@ -101,10 +74,6 @@ export abstract class LocalEngine<View> extends UncachedEngine {
 
   scan(options: RangeScan): Promise<RangePage> {
     return this.page(null, options);
-  }
-
-  async scanEncoded(options: EncodedScan): Promise<EncodedPage> {
-    return encodePage(await this.scan(options), options);
   }
 
   openView(): Promise<EngineView> {

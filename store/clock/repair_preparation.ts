@@ -1,6 +1,7 @@
 import pLimit from 'p-limit';
 import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
+import { cacheOf } from '../../src/storage/cached_engine.js';
 import { EngineError, isCorruptionError, type Row } from '../../src/storage/engine.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
 import { isExpired, readRevision } from '../../src/net/wire/row_codec.js';
@@ -93,7 +94,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
     let skipped = 0;
     for (let next: Buffer | null = start; next !== null;) {
       if (!isWaiting()) return null;
-      engine.writeHeld();
+      cacheOf(engine).writeHeld();
       const page = await engine.scan({ start: next, end, limit: pageRowsMax, maxBytes: scanBytesMax, reverse: false });
       if (!isWaiting()) return null;
       const batch = engine.newBatch();

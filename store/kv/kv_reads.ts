@@ -11,6 +11,7 @@ import {
   OpKind,
   ResultKind,
 } from '../../src/net/wire/kv_codec.js';
+import { cacheOf } from '../../src/storage/cached_engine.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
@@ -87,7 +88,7 @@ export class KvReads {
     if (op.kind === OpKind.get) caller.respond(op, ResultKind.get, encodeValueResult(first));
     else if (op.kind === OpKind.exists) caller.respond(op, ResultKind.exists, encodeExistsResult(first !== null));
     else {
-      const stamps = this.#stampMissingKeys(engineKeys, values, this.#replicas.engine.writeStamp);
+      const stamps = this.#stampMissingKeys(engineKeys, values, cacheOf(this.#replicas.engine).writeStamp);
       caller.respond(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
     }
     return true;
@@ -100,7 +101,7 @@ export class KvReads {
     if (machine.findReadObstacle() !== null) return null;
     const horizon = this.#proveBound(op, machine, group);
     if (op.consistency !== Consistency.STALE && horizon === undefined && !group.readsNow()) return null;
-    const found = this.#replicas.engine.getNow(engineKeys, fetchBytesMax);
+    const found = cacheOf(this.#replicas.engine).getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
       const conflict =
@@ -125,7 +126,7 @@ export class KvReads {
     this.#context.counters.reads++;
     const { kind } = call.op;
     call.key = engineKeys[0];
-    const readStamp = this.#replicas.engine.writeStamp;
+    const readStamp = cacheOf(this.#replicas.engine).writeStamp;
     this.#startRead(call, engineKeys, (found, filter, retry) => {
       const values = filter.live(found);
       const first = values[0] ?? null;
@@ -145,7 +146,7 @@ export class KvReads {
     const { engine } = this.#replicas;
     let write = -Infinity;
     for (const [at, key] of engineKeys.entries()) {
-      if (values[at] === null) write = Math.max(write, engine.findLastWriteStamp(key));
+      if (values[at] === null) write = Math.max(write, cacheOf(engine).findLastWriteStamp(key));
     }
     return Number.isFinite(write) ? { source: this.#stampSource, read, write } : undefined;
   }

@@ -1,5 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
+import { cacheOf } from '../../src/storage/cached_engine.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import { getManyKeysMax } from '../../src/storage/limits.js';
 import { keyAfter } from '../../src/model/encoded_key.js';
@@ -87,7 +88,9 @@ export class ReadBatcher {
     call.enter('queue');
     if (!this.#mayRead(read)) return;
     const cached =
-      engineKeys.length > 0 && call.hasCapacity ? this.#replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
+      engineKeys.length > 0 && call.hasCapacity
+        ? cacheOf(this.#replicas.engine).getNow(engineKeys, fetchBytesMax)
+        : null;
     if (cached !== null) {
       void this.#finish(read, cached, call.machine.timeUs);
       return;

@@ -1,4 +1,5 @@
 import { hasPrefix, keyAfter } from '../../src/model/encoded_key.js';
+import { scanEncoded } from '../../src/storage/encoded_page.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -44,7 +45,7 @@ export async function scanShardEncoded(
   const limit = Math.min(pageRows(scan), scanStepRowsMax);
   const options = { start, end, limit, maxBytes: scanBytesMax, reverse, userKeyAt: keys.userKeyAt, inOrder };
   const lockPuts = locks?.putCount;
-  const { body, mayExpire: hasExpiry, isLate } = await engine.scanEncoded(options);
+  const { body, mayExpire: hasExpiry, isLate } = await scanEncoded(engine, options);
   if (isLate && (hasExpiry || locks?.putCount !== lockPuts)) return 'overtaken';
   if (!hasExpiry) return body;
   const page = decodeRowsResult(body);

@@ -1,5 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { describeVersionRange, mergedSessionsVersion, supportedVersions } from '../../src/model/cluster_version.js';
+import { cacheOf } from '../../src/storage/cached_engine.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
@@ -314,7 +315,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   async installSnapshot(meta: SnapshotMeta, descriptor: Buffer, staged: StagedSnapshot): Promise<void> {
     assert(this.#currentPhase !== 'removed', 'a removed replica gets no snapshot');
     const { engine, merges } = this.#host;
-    engine.writeHeld();
+    cacheOf(engine).writeHeld();
     const previous = this.#currentPhase === 'uninitialized' ? null : this.#current;
     this.#currentPhase = 'installing';
     this.#forgetBatchChanges();
@@ -349,7 +350,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   /** Stops applying and serving, because the store is destroying the replica outside the log order. */
   markRemoved(): void {
     // Flush the applied changes and their position while this is still a live replica.
-    this.#host.engine.writeHeld();
+    cacheOf(this.#host.engine).writeHeld();
     this.#currentPhase = 'removed';
   }
 

@@ -254,7 +254,7 @@ const restartFaults: readonly Mutant[] = [
 const applyFaults: readonly Mutant[] = [
   {
     name: 'held-batch-with-nothing-in-it-is-not-written',
-    breaks: 'hold in engine.ts: the owner of a held batch writes it on request',
+    breaks: 'EngineCache.hold(): the owner of a held batch writes it on request',
     edits: [
       {
         file: 'src/consensus/host/turn/apply_batches.ts',

@@ -2,6 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
+import { cacheOf } from '../../src/storage/cached_engine.js';
 import { dataRange, ttlIndexRange, ttlIndexEndSecond } from '../../src/storage/keys.js';
 import { type DecodedRow, mayExpire } from '../../src/net/wire/row_codec.js';
 import type { ClockFaults } from './clock_faults.js';
@@ -95,7 +96,7 @@ export class ExpiringKeys {
 
   #leftover(): string | null {
     for (const { machine, store } of this.#cluster.running()) {
-      store.replicas.engine.writeHeld();
+      cacheOf(store.replicas.engine).writeHeld();
       const count = (range: { start: Buffer; end: Buffer }, isLeft: (row: Buffer) => boolean): number =>
         machine.engine.contents
           .page({ ...range, limit: 1_000_000, maxBytes: 2 ** 30, reverse: false })

@@ -48,7 +48,7 @@ function put(engine: Engine, key: string, value: string): void {
   void engine.write(batch);
 }
 
-const now = (engine: Engine, key: string): string | null | undefined => {
+const now = (engine: CachedEngine, key: string): string | null | undefined => {
   const values = engine.getNow([bytes(key)]);
   return values === null ? undefined : (values[0]?.toString('latin1') ?? null);
 };
@@ -224,7 +224,7 @@ void t.test('random writes, reads, range deletes and delayed replies match an un
  * Holds a batch with one cached and one uncached key. Returns the batch and a count of the engine's requests
  * to write it.
  */
-function holding(engine: Engine, key: string): { batch: EngineBatch; asked: () => number } {
+function holding(engine: CachedEngine, key: string): { batch: EngineBatch; asked: () => number } {
   const batch = engine.newBatch();
   let asked = 0;
   batch.put(bytes(key), bytes('held'));
@@ -294,7 +294,7 @@ void t.test('a read of other keys does not flush a held batch unless it has a ra
 });
 
 /** Holds batches in sequence, one put at a time, and returns the sizes at which they were written. */
-function heldSizes(engine: Engine, batches: number, value: Buffer): number[] {
+function heldSizes(engine: CachedEngine, batches: number, value: Buffer): number[] {
   const sizes: number[] = [];
   while (sizes.length < batches) {
     const batch = engine.newBatch();

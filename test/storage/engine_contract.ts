@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
+import { scanEncoded } from '../../src/storage/encoded_page.js';
 import { CachedEngine } from '../../src/storage/cached_engine.js';
 import type { Engine, RangeScan, RangePage } from '../../src/storage/engine.js';
 import { dataKey, dataRange } from '../../src/storage/keys.js';
@@ -183,7 +184,7 @@ function testScans(test: Define): void {
     await engine.write(batch);
     const page = async (limit: number, reverse: boolean): Promise<unknown[]> => {
       const options = { ...all({ ...dataRange(1, none, none), limit, reverse }), userKeyAt: dataKey(1, none).length };
-      const { body, mayExpire } = await engine.scanEncoded(options);
+      const { body, mayExpire } = await scanEncoded(engine, options);
       const { rows, more, nextKey } = decodeRowsResult(body);
       return [
         rows.map(({ key, row }) => `${key.toString()}:${row.length}`).join(),

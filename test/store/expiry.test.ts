@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { sleep } from '../../src/base/runtime.js';
+import { cacheOf } from '../../src/storage/cached_engine.js';
 import { dataKey, ttlIndexKey, ttlIndexRange, ttlIndexEndSecond } from '../../src/storage/keys.js';
 import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
@@ -20,7 +21,7 @@ const touch = (key: string, expireInMs: number): Mutation => ({ kind: 'touch', k
 
 function keysOn(world: StoreWorld, storeId: number, start: Buffer, end: Buffer): Buffer[] {
   const { store, engine } = world.store(storeId);
-  store.replicas.engine.writeHeld();
+  cacheOf(store.replicas.engine).writeHeld();
   const page = engine.contents.page({ start, end, limit: 1e6, maxBytes: 1e9, reverse: false });
   return page.rows.map(({ key }) => key);
 }

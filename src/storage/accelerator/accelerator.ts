@@ -1,5 +1,6 @@
 import type { EmptySpans } from '../empty_spans.js';
-import type { EncodedPage, EncodedScan, PackOptions } from '../engine.js';
+import type { EncodedPage, EncodedScan } from '../encoded_page.js';
+import type { PackOptions } from '../engine.js';
 import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
 
 /**

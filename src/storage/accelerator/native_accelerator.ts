@@ -1,5 +1,5 @@
 import type { EmptySpans } from '../empty_spans.js';
-import type { EncodedScan } from '../engine.js';
+import type { EncodedScan } from '../encoded_page.js';
 import { rowBounds } from '../keys.js';
 import {
   acceleratedGetThreadsMax,

@@ -1,5 +1,5 @@
-import { encodePage } from '../encoded_page.js';
-import type { EncodedScan, RangePage, RangeScan } from '../engine.js';
+import { type EncodedScan, encodePage } from '../encoded_page.js';
+import type { RangePage, RangeScan } from '../engine.js';
 import { scanStepBytes } from '../limits.js';
 import { measure, PageRows } from '../scan_options.js';
 import { readClockMs } from './read_clock.js';

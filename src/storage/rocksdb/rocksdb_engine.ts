@@ -1,8 +1,7 @@
 import { Worker } from 'node:worker_threads';
 import { assert, must } from '../../base/assert.js';
+import type { EncodedPage, EncodedScan, PageEncoder } from '../encoded_page.js';
 import {
-  type EncodedPage,
-  type EncodedScan,
   type Engine,
   type EngineBatch,
   EngineError,
@@ -111,8 +110,7 @@ const emptyBuffer = Buffer.alloc(0);
  * their buffers. Requests are sent in order, with at most one message per event loop iteration and at most
  * messagesInFlightMax in flight.
  */
-class RocksdbEngine extends UncachedEngine implements Engine {
-  override readonly isAccelerated: boolean;
+class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   readonly #worker: Worker;
   readonly #options: RocksdbEngineOptions;
   #out: { readonly request: StorageRequest; readonly bytes: number }[] = [];
@@ -129,9 +127,9 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     super(rowSlabBytes, true, (error) => options.onFatal(error));
     this.#worker = worker;
     this.#options = options;
-    this.isAccelerated = options.accelerator === true;
+    this.stats = { ...this.stats, isAccelerated: options.accelerator === true };
     worker.on('message', ({ replies, isHandled, readerThreads }: Replies) => {
-      this.readerThreads = readerThreads;
+      if (readerThreads !== this.stats.readerThreads) this.stats = { ...this.stats, readerThreads };
       for (const reply of replies) this.#handleReply(reply);
       if (isHandled) this.#inFlight--;
       this.#flush();
@@ -220,7 +218,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
       { kind: 'diskBytes' },
       null,
       ({ numbers: [bytes = 0, debtBytes = 0, level0Files = 0] = [] }) => {
-        this.compactionStats = { debtBytes, level0Files };
+        this.stats = { ...this.stats, debtBytes, level0Files };
         return bytes;
       },
     );

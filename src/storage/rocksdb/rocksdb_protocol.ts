@@ -1,13 +1,5 @@
-import type {
-  EncodedPage,
-  EncodedScan,
-  EngineError,
-  LoadTarget,
-  PackedPage,
-  PackOptions,
-  RangePage,
-  RangeScan,
-} from '../engine.js';
+import type { EncodedPage, EncodedScan } from '../encoded_page.js';
+import type { EngineError, LoadTarget, PackedPage, PackOptions, RangePage, RangeScan } from '../engine.js';
 import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
 
 /**

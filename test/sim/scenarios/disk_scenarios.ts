@@ -1,5 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
+import { cacheOf } from '../../../src/storage/cached_engine.js';
 import { replicaKey } from '../../../src/storage/keys.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { LivenessError, SafetyError } from '../verdict.js';
@@ -91,7 +92,7 @@ export async function leaderRunsAhead(stage: Stage): Promise<void> {
     for (let write = 0; write < writesAhead; write++) {
       if ((await clock.resolve(kv.increment('count'))) !== ++count) throw new SafetyError('an increment was lost');
       // As a scan does, this moves the write from the cache to the engine.
-      leader.store?.replicas.engine.writeHeld();
+      if (leader.store !== null) cacheOf(leader.store.replicas.engine).writeHeld();
       if ((await clock.resolve(kv.get('count'))).value !== count) throw new SafetyError('a read missed a write');
     }
     if (clock.nowMs - startMs >= slowSyncMs) throw new LivenessError('requests waited for the sync of their leader');

@@ -31,7 +31,7 @@ void t.test('gets use a bounded number of threads, and do not see later writes',
   const [values] = await Promise.all([engine.getMany([...keys, bytes('absent')]), fill(engine, 2)]);
   t.strictSame(new Set(values.map((value) => value?.[0])), new Set([1, undefined]));
   // The fixture also starts one worker thread.
-  t.equal(engine.readerThreads, acceleratedGetThreadsMax + 1);
+  t.equal(engine.stats.readerThreads, acceleratedGetThreadsMax + 1);
 });
 
 void t.test('a get that is too large fails alone', { skip }, async (t) => {

@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { decodeRowsResult } from '../../../src/net/wire/read_codec.js';
 import { EmptySpans } from '../../../src/storage/empty_spans.js';
-import { encodePage } from '../../../src/storage/encoded_page.js';
+import { encodePage, scanEncoded } from '../../../src/storage/encoded_page.js';
 import type { Engine } from '../../../src/storage/engine.js';
 import { dataKey, dataRange } from '../../../src/storage/keys.js';
 import { scanCheckpointStride } from '../../../src/storage/limits.js';
@@ -44,7 +44,7 @@ void t.test('pages have the same bytes as those of the JavaScript code', { skip 
     const range = { start: key(prng.int(0, 300)), end: round % 9 === 0 ? none : key(prng.int(100, 420)) };
     const limits = { ...range, limit: 2 ** prng.int(0, 9), maxBytes: 4 ** prng.int(0, 11) };
     const options = { ...limits, reverse: round % 2 === 0, userKeyAt: prng.int(5, 11) };
-    const [found, wanted] = [await engine.scanEncoded(options), encodePage(await scan(engine, options), options)];
+    const [found, wanted] = [await scanEncoded(engine, options), encodePage(await scan(engine, options), options)];
     const packing = { ...limits, tag: 8, skip: prng.int(0, 9), chunkBytes: 1 << 30 };
     const packed = await view.pack(packing);
     const wantedPacked = unpackPage(packPage(await view.scan(limits), packing), packing.chunkBytes);
@@ -68,7 +68,7 @@ void t.test('a list continues across deleted keys and ranges, in both directions
   for (const reverse of [false, true, false, true]) {
     const keys = new Set<string>();
     for (let options = { ...everything, limit: 50, reverse }, more = true; more;) {
-      const page = decodeRowsResult((await engine.scanEncoded(options)).body);
+      const page = decodeRowsResult((await scanEncoded(engine, options)).body);
       for (const row of page.rows) keys.add(row.key.toString());
       options = { ...options, [reverse ? 'end' : 'start']: dataKey(1, page.nextKey) };
       ({ more } = page);
@@ -124,7 +124,7 @@ void t.test('a corrupt table file fails the pages that read it', { skip }, async
   writeFileSync(table, content.fill(0x55, content.length >> 1, (content.length >> 1) + 64));
   const engine = await fixture.reopen();
   const view = await engine.openView();
-  await rejectsWith(t, engine.scanEncoded(everything), 'corruption');
+  await rejectsWith(t, scanEncoded(engine, everything), 'corruption');
   await rejectsWith(t, view.pack({ ...everything, tag: 1, skip: 0, chunkBytes: 1 << 20 }), 'corruption');
   await view.close();
   t.ok(readdirSync(fixture.path).includes('DAMAGED'), 'the next start rebuilds the database');

@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { cacheOf } from '../../../storage/cached_engine.js';
 import type { EngineBatch } from '../../../storage/engine.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
@@ -31,7 +32,7 @@ export class ApplyBatch {
  *
  * Passes that contain only client commands share one batch, because one large write is cheaper than many
  * small ones. While the batch is held, the engine serves its rows from the value cache. It is flushed when it
- * is full, after a few ticks, or when an engine call depends on it (see hold in src/storage/engine.ts).
+ * is full, after a few ticks, or when an engine call depends on it (see EngineCache.hold()).
  *
  * Just before the write, each group adds its applied position and sessions as of its last entry in the batch,
  * so the batch is atomic like any other (INV-21). A crash may lose a held batch, but the Raft log still has
@@ -64,7 +65,7 @@ export class ApplyBatches {
   /** Makes the batch visible to reads, and keeps it for the next pass unless it is full. */
   hold(batch: ApplyBatch): void {
     this.#held = batch;
-    if (!this.#host.engine.hold(batch.rows, this.#flushForEngine)) this.flush();
+    if (!cacheOf(this.#host.engine).hold(batch.rows, this.#flushForEngine)) this.flush();
   }
 
   /** Writes a batch that was never held. The effects of finishing it are added to `pass`. */

@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { sleep } from '../../../base/runtime.js';
+import { cacheOf } from '../../../storage/cached_engine.js';
 import { EngineError } from '../../../storage/engine.js';
 import type { HostContext } from '../host_context.js';
 import { prefetchKeysMax, prefetchRetryMs, valueHeaderBytes } from '../limits.js';
@@ -31,7 +32,7 @@ export function readCached(
   bytesMax: number,
   overlay: Overlay,
 ): number | null {
-  const values = engine.getNow(keys, bytesMax);
+  const values = cacheOf(engine).getNow(keys, bytesMax);
   if (values === null) return null;
   let bytes = 0;
   for (const [at, key] of keys.entries()) {

@@ -1,5 +1,6 @@
 import { markReached } from '../../../base/coverage_marks.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
+import { cacheOf } from '../../../storage/cached_engine.js';
 import { EngineError } from '../../../storage/engine.js';
 import type { HostContext } from '../host_context.js';
 import { prefetchKeysMax, readAheadTicks } from '../limits.js';
@@ -42,7 +43,7 @@ export class ReadAhead {
   add(peer: Replica, commands: readonly Command[]): void {
     const keys = peer.stateMachine.keysToRead?.(commands) ?? null;
     if (keys === null || this.#keys.length + keys.length > prefetchKeysMax) return;
-    if (this.#host.engine.getNow(keys) !== null) return;
+    if (cacheOf(this.#host.engine).getNow(keys) !== null) return;
     this.activate();
     for (const key of keys) this.#keys.push(key);
   }
@@ -66,16 +67,17 @@ export class ReadAhead {
 
   async #load(keys: readonly Buffer[]): Promise<void> {
     const { engine, options } = this.#host;
-    const stamp = engine.writeStamp;
+    const cache = cacheOf(engine);
+    const stamp = cache.writeStamp;
     try {
       await engine.getMany(keys, Math.floor(options.limits.applyReadBytes / options.limits.suspendedPasses));
     } catch (error) {
       // The pass reads the keys again, and handles the engine's errors.
       if (!(error instanceof EngineError)) throw error;
     }
-    if (engine.getNow(keys) !== null) return;
+    if (cache.getNow(keys) !== null) return;
     // The cache also rejects a value if its key, or one with a similar hash, was written during the read.
-    const wasOvertaken = engine.writeStamp > stamp && keys.some((key) => engine.findLastWriteStamp(key) > stamp);
+    const wasOvertaken = cache.writeStamp > stamp && keys.some((key) => cache.findLastWriteStamp(key) > stamp);
     if (!wasOvertaken) this.#pausedUntilTick = this.#host.tick + readAheadTicks;
   }
 
