@@ -2,7 +2,6 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { cpus, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
-import { GCProfiler, getHeapStatistics } from 'node:v8';
 
 /** The unit of CPU times in /proc. */
 const ticksPerSecond = 100;
@@ -113,19 +112,4 @@ export class LoopAndMemory {
   #sample(): void {
     this.#rssMax = Math.max(this.#rssMax, process.memoryUsage.rss());
   }
-}
-
-/** Returns the heap bytes that `work` allocates: the heap growth plus what garbage collections freed. */
-export function allocatedBytes(work: () => void): number {
-  const profiler = new GCProfiler();
-  profiler.start();
-  const before = getHeapStatistics().used_heap_size;
-  work();
-  const after = getHeapStatistics().used_heap_size;
-  const { statistics } = profiler.stop();
-  let freed = 0;
-  for (const { beforeGC, afterGC } of statistics) {
-    freed += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize;
-  }
-  return after - before + freed;
 }

@@ -1,9 +1,6 @@
 import { closeSync, fdatasync, fstatSync, openSync, unlinkSync, write } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { loadBinding } from '../../src/storage/rocksdb/load_binding.js';
-import type { Database } from '../../src/storage/rocksdb/rocksdb_binding.js';
 
 const writeAt = promisify(write);
 const syncFile = promisify(fdatasync);
@@ -30,49 +27,4 @@ export async function rawSyncsPerSecond(directory: string, ms: number, blockByte
     closeSync(fd);
     unlinkSync(path);
   }
-}
-
-/**
- * Measures how a Raft log stored in RocksDB would perform, in batches per second. For `ms` milliseconds it
- * writes synced batches of `count` entries, keyed by (group, index), one at a time. It writes on the calling
- * thread, which is the fastest way to use this binding, because a storage worker would add a thread hop.
- */
-export async function rocksdbSyncsPerSecond(
-  directory: string,
-  o: { ms: number; count: number; entryBytes: number; groups: number },
-): Promise<number> {
-  const { binding } = await loadBinding();
-  const path = await mkdtemp(join(directory, 'skerry-bench-rocksdb-'));
-  const db = await binding.open({ path, cacheBytes: 64 << 20 });
-  try {
-    return await writeBatches(db, o);
-  } finally {
-    await db.close();
-    await rm(path, { recursive: true });
-  }
-}
-
-async function writeBatches(
-  db: Database,
-  o: { ms: number; count: number; entryBytes: number; groups: number },
-): Promise<number> {
-  const batch = db.newBatch();
-  const value = Buffer.alloc(o.entryBytes, 0x61);
-  const start = performance.now();
-  let batches = 0;
-  let written = 0;
-  while (performance.now() - start < o.ms) {
-    for (let i = 0; i < o.count; i++) {
-      const key = Buffer.allocUnsafe(16);
-      key.writeDoubleBE(written % o.groups, 0);
-      key.writeDoubleBE(Math.floor(written / o.groups), 8);
-      written++;
-      batch.put(key, value);
-    }
-    batch.write(true);
-    batches++;
-    // Yield, because the binding reports flushes through the event loop.
-    if (batches % 64 === 0) await new Promise<void>((resolve) => setImmediate(resolve));
-  }
-  return batches / ((performance.now() - start) / 1000);
 }

@@ -134,7 +134,7 @@ export function formatTable(rows: readonly (readonly string[])[]): string {
 const product = ['src', 'store', 'placement', 'proto', 'bin', 'package-lock.json'];
 
 /** Returns the last commit that changed the product, or '' outside a git repository. */
-export function productCommit(): string {
+function productCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync('git', [...args, '--', ...product], { cwd: packageRoot, encoding: 'utf8', stdio: 'pipe' }).trim();
   try {
