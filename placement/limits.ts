@@ -255,8 +255,6 @@ export const flapsWithinMs = 10 * 60_000;
  * How many milliseconds a former leader's load still counts. The new leader's average takes time to build.
  */
 export const formerLeaderLoadMs = 30_000;
-/** How many milliseconds balancing pauses after a failover, and then runs before it can pause again. */
-export const failoverPauseMs = 3_000;
 /** A shard is hot if it has at least this many operations per second and this share of its store's load. */
 export const hotShardOpsMin = 200;
 export const hotShardShare = 0.05;

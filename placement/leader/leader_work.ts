@@ -49,7 +49,6 @@ import type { PlacementCommand, ScrubResult } from '../state/commands.js';
 import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
-import { FailoverPause } from './failover_pause.js';
 import { SlowStoreWatch } from './slow_store_watch.js';
 import { StoreAudit } from './store_audit.js';
 import { type SessionSink, type SessionStart, type StoreSession, StoreSessions } from './store_sessions.js';
@@ -113,7 +112,6 @@ export class LeaderWork {
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   readonly #keyspaces: KeyspaceProgress;
   readonly #drops: KeyspaceDrops;
-  readonly #failoverPause = new FailoverPause();
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
@@ -362,8 +360,7 @@ export class LeaderWork {
     if (blocker !== null) return blocker;
     // Stores whose shards have not reported would look empty.
     if (!this.view.hasShardReports()) return { kind: 'unsettled' };
-    if (this.#keyspaces.isCreationInProgress) return { kind: 'creating' };
-    return this.#failoverPause.isActive(this.view.nowMs) ? { kind: 'failover' } : null;
+    return this.#keyspaces.isCreationInProgress ? { kind: 'creating' } : null;
   }
 
   /**
@@ -438,8 +435,6 @@ export class LeaderWork {
 
   #leaderChanged(shardId: number): void {
     if (this.view.findLeader(shardId) !== undefined) this.#keyspaces.leaderReported(shardId);
-    const isUnplanned = this.planner.table.onShard(shardId) === undefined;
-    if (isUnplanned && this.view.shardOpsPerSecond(shardId) > 0) this.#failoverPause.begin(this.view.nowMs);
     this.#options.routeChanged(shardId);
     this.#options.notifyWaiters();
   }

@@ -11,7 +11,6 @@ const plainTexts = {
   paused: 'an administrator has paused this in the cluster settings',
   windowClosed: 'no balance window is open',
   creating: 'a keyspace is being created',
-  failover: 'stores are working off the requests that waited for an election',
   merging: 'its stores will complete or roll back the merge once the target shard has a quorum',
   unhealthy: 'not all of its replicas are up-to-date voters',
   hot: 'moving it would leave the target store with more load than the source',

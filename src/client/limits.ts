@@ -93,11 +93,6 @@ export const redirectsMax = 3;
  * transfer the old leader responds sooner, and its response is better than a retry, because it is certain.
  */
 export const strandedOperationMs = 250;
-/** Each tick sends this many waiting operations to their new leaders, or this share if that is more. */
-export const strandedOpsPerTick = 256;
-export const strandedSharePerTick = 1 / 16;
-/** While more operations than this wait for an election, they retry with the longest backoff. */
-export const leaderSearchOpsMax = 256;
 /** The backoff between attempts to reconnect to a store. Meanwhile, operations go to other stores. */
 export const reconnectFirstMs: number = 250;
 export const reconnectMaxMs = 2_000;

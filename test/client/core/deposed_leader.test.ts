@@ -57,20 +57,6 @@ for (const fault of ['pause', 'kill'] as const) {
   });
 }
 
-t.test('the oldest calls of a large backlog do not wait for the younger ones', async (t) => {
-  const { world, clock, client } = await loseLeader(t, 'kill');
-  const completed: number[] = [];
-  const calls: Promise<number>[] = [];
-  for (let wave = 0; wave < 10; wave++) {
-    for (let at = 0; at < 100; at++) calls.push(client.get('key').then(() => completed.push(wave)));
-    await clock.advance(20);
-  }
-  await world.resolve(Promise.all(calls));
-  t.ok(completed.lastIndexOf(0) < 500, `the first wave was complete after ${completed.lastIndexOf(0)} of 1,000 calls`);
-  const { retries } = client.stats();
-  t.ok(retries < 7_500, `a backlog does not flood the stores that are electing: ${retries} retries`);
-});
-
 t.test('a client learns of a new leader directly after the election', async (t) => {
   const { world, clock, client } = await loseLeader(t, 'pause');
   const write = client.set('key', '');

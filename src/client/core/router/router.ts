@@ -375,8 +375,7 @@ export class Router implements SuspendingRouter {
    * retry.
    */
   #backOff(operation: Operation, atLeastMs: number, needsRouteLookup: boolean): void {
-    const backoffs = this.#stranded.isInCrowd(operation) ? Infinity : operation.backoffs;
-    const pauseMs = Math.max(atLeastMs, backoffMs(backoffs, retryDelays, this.#runtime.random()));
+    const pauseMs = Math.max(atLeastMs, backoffMs(operation.backoffs, retryDelays, this.#runtime.random()));
     operation.backoffs++;
     operation.attemptsSinceBackoff = 0;
     operation.needsRouteLookup = needsRouteLookup;

@@ -1,12 +1,5 @@
-import { wheelTickMs } from '../../../base/limits.js';
 import { OpKind } from '../../../net/wire/kv_codec.js';
-import {
-  leaderSearchOpsMax,
-  stalledLookupMs,
-  strandedOperationMs,
-  strandedOpsPerTick,
-  strandedSharePerTick,
-} from '../../limits.js';
+import { stalledLookupMs, strandedOperationMs } from '../../limits.js';
 import { consistencyLinearizable } from './consistency.js';
 import type { Operation } from './operation.js';
 import type { RouterPort } from './router_port.js';
@@ -40,7 +33,6 @@ export class StrandedOperations {
   #seenLeaderUpdates = 0;
   /** When an operation that the last search has spared becomes old enough. */
   #searchAgainMs = Infinity;
-  #lastTickMs = 0;
   #nextStallCheckMs = 0;
 
   constructor(cache: ShardCache, stores: StoreChoice, port: Pick<RouterPort, 'listOutstanding'>) {
@@ -54,19 +46,11 @@ export class StrandedOperations {
     if (isMovable(operation) && this.#findLeader(operation) === 0) this.#leaderless.add(operation);
   }
 
-  /** Whether so many operations search for leaders that quick retries of this one would only add load. */
-  isInCrowd(operation: Operation): boolean {
-    return this.#leaderless.size > leaderSearchOpsMax && this.#leaderless.has(operation);
-  }
-
   backoffEnded(operation: Operation): void {
     if (this.#leaderless.size > 0) this.#leaderless.delete(operation);
   }
 
   find(nowMs: number): readonly Operation[] {
-    // A busy event loop skips ticks, and must not admit new calls faster than it resumes the old ones.
-    const ticks = Math.max(1, Math.floor((nowMs - this.#lastTickMs) / wheelTickMs));
-    this.#lastTickMs = nowMs;
     const { leaderUpdates } = this.#cache;
     if (leaderUpdates === this.#seenLeaderUpdates && nowMs < this.#searchAgainMs) return none;
     this.#seenLeaderUpdates = leaderUpdates;
@@ -79,11 +63,7 @@ export class StrandedOperations {
       if (dueMs <= nowMs) stranded.push(operation);
       else this.#searchAgainMs = Math.min(this.#searchAgainMs, dueMs);
     }
-    if (stranded.length <= strandedOpsPerTick) return stranded;
-    // In a single burst, the calls that have waited longest would also wait for all the others.
-    this.#searchAgainMs = nowMs;
-    stranded.sort((a, b) => a.deadlineMs - b.deadlineMs);
-    return stranded.slice(0, ticks * Math.max(strandedOpsPerTick, stranded.length * strandedSharePerTick));
+    return stranded;
   }
 
   /**
