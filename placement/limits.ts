@@ -586,6 +586,10 @@ export const rateReserveShare = 0.05;
  * zeros when it starts.
  */
 export const logSegmentBytes = 8 * 1024 * 1024;
+/** Segments are preallocated, and an embedded database should take little space while it is empty. */
+export const embeddedLogSegmentBytes = 512 * 1024;
+/** The keyspaces whose replica count is raised per tick when a cluster of one has grown. The rest follow. */
+export const grownKeyspacesPerTickMax = 32;
 
 /** The lag of a standby keyspace above which `cluster health` warns, like SkerryMirrorLagging. */
 export const mirrorLagWarningMs = 60_000;

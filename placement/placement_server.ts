@@ -22,9 +22,8 @@ import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
 import type { Dial } from '../src/net/rpc/channel.js';
-import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
-import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
-import { deferDecoding } from '../src/net/transport/port/request_bounds.js';
+import type { RpcServer, ServerHost } from '../src/server/server_network.js';
+import { deferDecoding } from '../src/net/transport/port/deferred_request.js';
 import { withPort } from '../src/net/transport/port/host_port.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { encodeRouteFrame } from './leader/route_listing.js';
@@ -43,8 +42,10 @@ import {
   withBinding,
 } from './group/member_directory.js';
 import { findCluster } from './group/join_cluster.js';
+import { planSingleStart } from './leader/growth.js';
 import type { LeaderWorkSettings } from './leader/leader_work.js';
 import {
+  embeddedLogSegmentBytes,
   engineCacheBytes,
   engineWriteBufferBytes,
   introductionMs,
@@ -54,17 +55,14 @@ import {
 } from './limits.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
-import { startMetricsServer } from '../src/net/transport/port/metrics.js';
 import { labelCall } from '../src/compat/connections.js';
 import { DebugService } from '../src/gen/skerry/v1/debug.js';
 import { inspectProcess } from '../src/net/transport/port/inspect_process.js';
 import { local } from './services/unary.js';
-import { placementRegistry } from './placement_metrics.js';
 import { listenAddress, ownAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
 import { PlacementMember } from './group/placement_member.js';
 import { Schedules } from './clock/schedules.js';
 import { type Assets, readAssets } from './dashboard/assets.js';
-import { startDashboardServer } from './dashboard/dashboard_server.js';
 import { type DashboardHandlers, dashboardService } from './dashboard/dashboard_service.js';
 import { accessService } from './services/access_service.js';
 import { adminService } from './services/admin_service.js';
@@ -73,13 +71,19 @@ import { recoverService } from './services/recover_service.js';
 import { metadataService } from './services/metadata_service.js';
 import { placementService } from './services/placement_service.js';
 
-export interface PlacementServerOptions {
+export interface PlacementServerOptions extends ServerHost {
   readonly config: PlacementConfig;
   readonly logger: Logger;
   /** Called when the disk or engine fails or an invariant is violated. The process must exit. */
   readonly fatal: (error: Error) => void;
   /** Called when this member has been removed from the placement group. The process must exit. */
   readonly removed: () => void;
+  /** If true, a new cluster keeps one replica of each shard until it has three stores (leader/growth.ts). */
+  readonly isSeed?: boolean;
+  /** The transport id of a new group. By default, it is derived from the member list. */
+  readonly newTransportId?: number;
+  /** Ends the start by throwing. It sees the stored state, and then each state until a sole member leads. */
+  readonly checkState?: (member: PlacementMember) => void;
 }
 
 const serverOnlyMethods = [...callRequirements].filter(([, need]) => need === 'server').map(([path]) => path);
@@ -91,10 +95,10 @@ export class PlacementServer {
   #engine: Engine | null = null;
   #log: RaftLog | null = null;
   #lineage: LineageTracker | null = null;
-  #grpc: GrpcServer | null = null;
+  #grpc: RpcServer | null = null;
   #metrics: SocketServer | null = null;
   #dashboard: SocketServer | null = null;
-  readonly #runtime = nodeRuntime();
+  readonly #runtime: Runtime;
   readonly #tls: ServerTlsSetup | null;
   readonly #dial: Dial;
   readonly #connections: MemberConnections;
@@ -104,12 +108,13 @@ export class PlacementServer {
 
   /** @throws ConfigError */
   constructor(options: PlacementServerOptions) {
-    const problems = placementConfigProblems(options.config);
+    const problems = options.isEmbedded === true ? [] : placementConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
     this.#options = options;
+    this.#runtime = options.runtime ?? nodeRuntime();
     this.#tls = loadServerTls(options.config, 'placement', this.#runtime, options.logger);
     requireName(this.#tls, ownAddress(options.config));
-    this.#dial = dialGrpc(this.#runtime, this.#tls?.dialling('placement'));
+    this.#dial = options.network.dial(this.#runtime, this.#tls?.dialling('placement'));
     this.#connections = new MemberConnections(options.config.members, this.#dial);
   }
 
@@ -149,8 +154,9 @@ export class PlacementServer {
    * @throws DirectoryInUseError, MemberDirectoryError, EngineError, RaftLogError, BindError
    */
   async start(): Promise<void> {
-    const { config, logger, fatal } = this.#options;
+    const { config, logger, fatal, network, isEmbedded = false } = this.#options;
     const runtime = this.#runtime;
+    const http = isEmbedded ? null : await loadHttpServers();
     this.#lock = lockMemberDirectory(config.dataDir);
     const { directory, members } = await this.#resolveMembership(config);
     let { identity } = directory;
@@ -162,7 +168,11 @@ export class PlacementServer {
     const { memberId } = identity;
     const directories = new MemberDirectories(identity, (changed) => saveIdentity(config.dataDir, changed));
     const transportId = identity.transportId ?? transportClusterId(members);
-    const sizes = { cacheBytes: engineCacheBytes, writeBufferBytes: engineWriteBufferBytes };
+    const sizes = {
+      cacheBytes: engineCacheBytes,
+      writeBufferBytes: engineWriteBufferBytes,
+      releasesWalSpace: isEmbedded,
+    };
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     if (readLostRows(directory.enginePath) !== null) throw lostRowsError(config.dataDir, memberId);
     const disk = new NodeDisk();
@@ -170,7 +180,7 @@ export class PlacementServer {
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), lineage };
     const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };
-    const transport = new TcpTransport(about, this.#tls?.dialling('placement'));
+    const transport = new TcpTransport(about, this.#tls?.dialling('placement'), network.connect);
     const member = await PlacementMember.open({
       runtime,
       logger,
@@ -188,7 +198,7 @@ export class PlacementServer {
       log,
       lineage,
       engine: this.#engine,
-      dialStore: dialGrpc(runtime, this.#tls?.dialling('store')),
+      dialStore: network.dial(runtime, this.#tls?.dialling('store')),
       transport,
       disk,
       stagingDirectory: directory.stagingPath,
@@ -198,18 +208,18 @@ export class PlacementServer {
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
     this.#member = member;
+    this.#options.checkState?.(member);
     if (!(await member.generationCheck.start())) {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
-    const registry = placementRegistry(member);
+    const registry = http?.placementRegistry(member) ?? null;
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
     const watchRoutes = { ...PlacementService.watchRoutes, responseSerialize: encodeRouteFrame };
     const storeSession = deferDecoding(PlacementService.storeSession);
-    this.#grpc = await startGrpcServer({
-      address: listenAddress(config),
-      tls: this.#tls?.accepting,
+    const port = await network.bind(listenAddress(config), { runtime, logger, tls: this.#tls?.accepting });
+    this.#grpc = await port.serve({
       services: [
         { definition: { ...PlacementService, watchRoutes, storeSession }, implementation: placementService(member) },
         { definition: AccessService, implementation: accessService(member) },
@@ -223,22 +233,21 @@ export class PlacementServer {
       serverOnlyMethods,
       labelCall,
       acceptFrames: transport.acceptor(),
-      runtime,
-      logger,
     });
-    this.#boundAddress = withPort(ownAddress(config), this.#grpc.port);
+    this.#boundAddress = withPort(ownAddress(config), port.port);
     member.ownAddress = this.#boundAddress;
-    if (config.metricsAddress !== '') {
-      this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
+    if (http !== null && registry !== null && config.metricsAddress !== '') {
+      this.#metrics = await http.startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
-    this.#dashboard = await this.#startDashboard(member, handlers);
+    if (http !== null) this.#dashboard = await this.#startDashboard(member, handlers, http);
     await this.#introduceToGroup(member);
   }
 
   async #openLog(disk: NodeDisk, directory: string, memberId: number) {
     const { config, logger, fatal } = this.#options;
     const common = { disk, directory, runtime: this.#runtime, logger };
-    const log = (this.#log = await openRaftLog({ ...common, segmentBytes: logSegmentBytes, onFatal: fatal }));
+    const segmentBytes = this.#options.isEmbedded === true ? embeddedLogSegmentBytes : logSegmentBytes;
+    const log = (this.#log = await openRaftLog({ ...common, segmentBytes, onFatal: fatal }));
     const copyError = (evidence: string): Error => copiedMemberError(memberId, evidence);
     const { acceptRestore } = config;
     const lineage = (this.#lineage = await LineageTracker.open({ ...common, log, acceptRestore, copyError, fatal }));
@@ -298,7 +307,11 @@ export class PlacementServer {
   }
 
   /** Returns null if the dashboard is disabled or its files are missing. The member then runs without it. */
-  async #startDashboard(member: PlacementMember, handlers: DashboardHandlers): Promise<SocketServer | null> {
+  async #startDashboard(
+    member: PlacementMember,
+    handlers: DashboardHandlers,
+    { startDashboardServer }: HttpServers,
+  ): Promise<SocketServer | null> {
     const { config, logger } = this.#options;
     const address = config.dashboardAddress;
     if (address === '') return null;
@@ -345,7 +358,9 @@ export class PlacementServer {
     if (found?.superseded === true) throw supersededError(config.dataDir);
     const membership =
       recoveredMember(config, found) ??
-      (config.join.length === 0 ? firstMember(config) : await this.#joiningMember(config, found));
+      (config.join.length === 0
+        ? firstMember(config, this.#options.newTransportId)
+        : await this.#joiningMember(config, found));
     const { memberId, origin, members } = membership;
     const directory = await prepareDataDirectory(config.dataDir, memberId, origin);
     this.#identity = directory.identity;
@@ -407,8 +422,23 @@ export class PlacementServer {
   async #untilBootstrapped(member: PlacementMember): Promise<void> {
     const ready = (): boolean => member.leading !== null && member.state.clusterId !== 0;
     // A single member elects itself. Only a disk failure could prevent that, and that is fatal.
-    while (this.#member === member && !ready()) await member.waiters.wait(ready, 1_000);
+    while (this.#member === member && !ready()) {
+      await member.waiters.wait(ready, 1_000);
+      this.#options.checkState?.(member);
+    }
+    const mark = this.#options.isSeed === true && this.#member === member ? planSingleStart(member.state) : null;
+    if (mark !== null) await member.proposer.propose(mark);
   }
+}
+
+type HttpServers = Awaited<ReturnType<typeof loadHttpServers>>;
+
+/** Loads the code of the metrics and the dashboard, which an embedded member does not need. */
+async function loadHttpServers() {
+  const { placementRegistry } = await import('./placement_metrics.js');
+  const { startMetricsServer } = await import('../src/net/transport/port/metrics.js');
+  const { startDashboardServer } = await import('./dashboard/dashboard_server.js');
+  return { placementRegistry, startMetricsServer, startDashboardServer };
 }
 
 function buildLeaderSettings(config: PlacementConfig, runtime: Runtime): LeaderWorkSettings {
@@ -433,8 +463,11 @@ interface ServerMembership {
   readonly members: readonly MemberAddress[];
 }
 
-function firstMember({ memberId, members }: PlacementConfig): ServerMembership {
-  return { memberId, origin: { transportId: transportClusterId(members) }, members };
+function firstMember(
+  { memberId, members }: PlacementConfig,
+  transportId = transportClusterId(members),
+): ServerMembership {
+  return { memberId, origin: { transportId }, members };
 }
 
 /** A recovered member keeps its configuration, but the other members in it belong to the old group. */

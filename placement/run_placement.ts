@@ -1,5 +1,6 @@
 import { exitCodes } from '../src/base/config/exit_codes.js';
 import { runServer } from '../src/server/run_server.js';
+import { tcpNetwork } from '../src/server/tcp_network.js';
 import { MemberDirectoryError } from './group/member_directory.js';
 import { placementConfigSchema } from './placement_config.js';
 import { PlacementServer } from './placement_server.js';
@@ -14,6 +15,7 @@ export function main(argv: readonly string[]): Promise<void> {
       create: ({ stop, ...options }) =>
         new PlacementServer({
           ...options,
+          network: tcpNetwork,
           removed: () => stop('this member was removed from the placement group; its directory can be deleted'),
         }),
       ready: ({ memberId, address, metricsAddress: metrics, dashboardUrl: dashboard }) => ({

@@ -1,6 +1,6 @@
-// Joins the compiled modules of the servers and the `skerry` command into a few files in dist/programs, which
-// bin/ runs. Node.js spends more time on finding and linking 500 modules than on running them. Dependencies
-// stay separate packages, and the library (`import 'skerry'`) is not bundled.
+// Joins the compiled modules of the servers, the `skerry` command and `skerry/embedded` into a few files in
+// dist/programs. Node.js spends more time on finding and linking 500 modules than on running them.
+// Dependencies stay separate packages, and the library (`import 'skerry'`) is not bundled.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { build } from 'esbuild';
@@ -10,7 +10,9 @@ const programs = {
   skerry: 'dist/src/tools/cli/main.js',
   'skerry-store': 'dist/store/run_store.js',
   'skerry-placement': 'dist/placement/run_placement.js',
+  embedded: 'dist/src/embedded/index.js',
   // Threads and child processes are started by the name of a file next to the running one.
+  embedded_thread: 'dist/src/embedded/embedded_thread.js',
   storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
   reader_thread: 'dist/src/storage/rocksdb/reader_thread.js',
   script_worker: 'dist/src/frontends/redis/scripts/script_worker.js',

@@ -6,7 +6,8 @@ const root = join(import.meta.dirname, '..');
 /** The top-level folders, from the lowest to the highest. No folder may import a later one. */
 const order = [
   ...['src/base', 'src/gen', 'src/model', 'src/access', 'src/raft', 'src/net', 'src/compat', 'src/storage'],
-  ...['src/consensus', 'src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/tools', 'src/testing'],
+  ...['src/consensus', 'src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/embedded'],
+  ...['src/tools', 'src/testing'],
 ];
 
 const contract = ['src/base', 'src/model', 'src/gen'];
@@ -59,12 +60,14 @@ const allowedImports = {
   ],
   'src/frontends/deno_kv': [...codecs, 'src/access', 'src/net/transport', 'src/client', 'src/frontends/shared'],
   'src/frontends/gateway': [...network, 'src/client', 'src/frontends/shared'],
+  'src/embedded': [...servers, 'src/client'],
   'src/tools/backup': [...network, 'src/storage', 'src/client'],
   'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
   'src/tools/certificates': contract,
   'src/tools/local_cluster': [...contract, 'src/client', 'src/tools/certificates'],
   'src/tools/salvage': [...servers, 'src/tools/backup'],
-  'src/tools/cli': [...network, 'src/consensus/log', 'src/client', 'src/tools', 'store', 'placement'],
+  'src/tools/cli': [...network, 'src/consensus/log', 'src/client', 'src/embedded', 'src/tools', 'store', 'placement'],
+  'src/tools/cli/serve': [...servers, 'src/embedded', 'src/tools/certificates'],
   // Browsers load the dashboard without bundling, and placement serves only these other files.
   'src/tools/dashboard': ['src/model/text_form', 'src/model/dashboard_responses.js'],
   'src/compat/connections.ts': [...codecs, 'src/compat/wire1'],

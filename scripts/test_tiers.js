@@ -58,6 +58,10 @@ export const nightlyParts = {
     subject: 'the guarantees of all clients and frontends, with TLS and without',
     files: ['contract/', 'clients/bank.', 'clients/mixed.'],
   },
+  embedded: {
+    subject: 'the embedded database: its host process, takeovers, power cuts and growth',
+    files: ['embedded/guest.', 'embedded/takeover.', 'embedded/growth.'],
+  },
   tools: {
     subject: 'the benchmarks, the playground and the dashboard',
     files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/'],

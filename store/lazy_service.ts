@@ -1,6 +1,7 @@
 import type { EventEmitter } from 'node:events';
-import { status, type UntypedServiceImplementation } from '@grpc/grpc-js';
+import type { UntypedServiceImplementation } from '@grpc/grpc-js';
 import type { Logger } from '../src/base/logger.js';
+import { statusCodes } from '../src/net/rpc/grpc_format.js';
 import type { GrpcService } from '../src/net/transport/port/grpc_server.js';
 
 export interface LoadedService {
@@ -44,7 +45,7 @@ export class LazyService {
     return (call, respond) => {
       // grpc-js takes an error event as the status of a stream.
       const reject = (details: string): void =>
-        (respond ?? ((error): void => void call.emit('error', error)))({ code: status.UNAVAILABLE, details });
+        (respond ?? ((error): void => void call.emit('error', error)))({ code: statusCodes.unavailable, details });
       if (this.#loaded !== null) forward(this.#loaded, call, respond);
       else if (this.#isClosed) reject('this store is shutting down: retry at another store');
       else {

@@ -285,6 +285,8 @@ export const diskWatchMs = 1_000;
 export const expiryCheckMs = 1_000;
 export const sizeRefreshMs = 1_000;
 export const mergeCheckMs = 100;
+/** How long a starting store urges its sole voters to campaign. After that, their election timers do. */
+export const soleVoterWaitMs = 1_000;
 /** How often the engine is asked to free the space of deleted rows, in milliseconds. */
 export const reclaimSpaceMs = 5_000;
 /** How long a stopping store waits until others have taken over its leaderships, in milliseconds. */

@@ -30,7 +30,8 @@ export function main(argv: readonly string[]): Promise<void> {
         if (supervised === null && needsSupervisor(own.config)) return new Supervisor(own, argv);
         // The server is imported here, so that a supervisor does not spend time and memory on loading it.
         const { StoreServer } = await import('./store_server.js');
-        return new StoreServer(supervised ?? own);
+        const { tcpNetwork } = await import('../src/server/tcp_network.js');
+        return new StoreServer({ ...(supervised ?? own), network: tcpNetwork });
       },
       ready: (server) => server.ready(),
       chooseExitCode: (error) => {

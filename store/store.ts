@@ -33,6 +33,7 @@ import {
   pollMs,
   sessionSweepMs,
   sizeRefreshMs,
+  soleVoterWaitMs,
   staleReplicaMs,
 } from './limits.js';
 import { loadReplicas } from './replicas/load_replicas.js';
@@ -217,6 +218,27 @@ export class Store {
       runtime.every(sizeRefreshMs, () => void sizeRefresher.refresh()),
       runtime.every(sizeRefreshMs, () => void quotaMeter.measure()),
     ];
+  }
+
+  /**
+   * Lets the replicas that are their group's only voter campaign without waiting for an election timeout.
+   * Each must first apply its log, so this takes several attempts. It resolves when all have begun, or late.
+   */
+  async electSoleVoters(): Promise<void> {
+    const { runtime } = this.#parts;
+    const untilMs = runtime.nowMs() + soleVoterWaitMs;
+    let waiting = [...this.multi.groups()];
+    while (!this.kv.stopping && runtime.nowMs() < untilMs) {
+      waiting = waiting.filter((group) => {
+        const { role, confState } = group.status();
+        const [voter, ...others] = [...confState.voters, ...confState.votersOutgoing];
+        if (role !== 'follower' || voter !== group.replicaId || others.length > 0) return false;
+        group.campaign();
+        return group.status().role === 'follower';
+      });
+      if (waiting.length === 0) return;
+      await sleep(runtime, pollMs);
+    }
   }
 
   /** Transfers leaderships to other replicas where possible, and waits briefly for the transfers. */

@@ -3,7 +3,7 @@ import type { Registry } from 'prom-client';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import { within } from '../src/base/runtime.js';
+import { type Runtime, within } from '../src/base/runtime.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
@@ -14,9 +14,8 @@ import { forgetLostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js'
 import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/server/run_server.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
-import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
-import { type GrpcServer, type GrpcService, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
-import { PortListener } from '../src/net/transport/port/port_listener.js';
+import type { RpcServer, ServerHost, ServerPort } from '../src/server/server_network.js';
+import type { GrpcService } from '../src/net/transport/port/grpc_server.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
@@ -25,9 +24,7 @@ import { failedStartCloseMsMax } from './limits.js';
 import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
-import { startMetricsServer } from '../src/net/transport/port/metrics.js';
 import { debugService } from './debug_service.js';
-import { storeMetrics } from './store_metrics.js';
 import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
 import type { ConnectOptions } from '../src/frontends/gateway/index.js';
 import type { Admit, OpenStreams } from '../src/frontends/shared/index.js';
@@ -44,10 +41,10 @@ import { withPort } from '../src/net/transport/port/host_port.js';
 import { Store } from './store.js';
 import { type StoreConfig, storeConfigProblems } from './store_config.js';
 
-type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'fatal'>;
+type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'fatal'> & ServerHost;
 
 /**
- * The store as a server process. Every start runs crash recovery, and there is no separate clean-start path.
+ * The store as a server. Every start runs crash recovery, and there is no separate clean-start path.
  *
  *      data directory ─▶ port ─▶ identity (registered, the first time) ─▶ engine
  *        ─▶ Raft log ─▶ replicas ─▶ serve ─▶ lineage (checked by placement) ─▶ peers ─▶ metrics
@@ -59,18 +56,18 @@ export class StoreServer {
   /** host:port that clients and other stores dial. */
   address = '';
   readonly #options: StoreServerOptions;
-  readonly #runtime = nodeRuntime();
+  readonly #runtime: Runtime;
   readonly #tls: ServerTlsSetup | null;
   readonly #connector: RpcPlacementConnector;
   readonly #members: PlacementCalls;
   readonly #registration: Registration;
   readonly #labels: Readonly<Record<string, string>>;
-  #port: PortListener | null = null;
+  #port: ServerPort | null = null;
   #directory: StoreDirectory | null = null;
   #engine: Engine | null = null;
   #raftLog: RaftLog | null = null;
   #lineage: LineageTracker | null = null;
-  #grpc: GrpcServer | null = null;
+  #grpc: RpcServer | null = null;
   #clients: ClientStreams | null = null;
   #metrics: SocketServer | null = null;
   #redis: RedisServer | null = null;
@@ -81,14 +78,15 @@ export class StoreServer {
 
   /** @throws ConfigError */
   constructor(options: StoreServerOptions) {
-    const problems = storeConfigProblems(options.config);
+    const problems = options.isEmbedded === true ? [] : storeConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
     this.#options = options;
+    this.#runtime = options.runtime ?? nodeRuntime();
     this.#labels = withMachineLabel(options.config.labels);
     this.#tls = loadServerTls(options.config, 'store', this.#runtime, options.logger);
     requireName(this.#tls, options.config.advertiseAddress ?? options.config.address);
     const isStillLeader = (address: string): Promise<boolean> => this.#members.isStillLeader(this.#connector, address);
-    const dial = dialGrpc(this.#runtime, this.#tls?.dialling('placement'), 'ping', isStillLeader);
+    const dial = options.network.dial(this.#runtime, this.#tls?.dialling('placement'), isStillLeader);
     this.#connector = new RpcPlacementConnector(dial);
     this.#members = new PlacementCalls(options.config.placement, this.#runtime);
     const runtime = this.#runtime;
@@ -145,9 +143,10 @@ export class StoreServer {
   }
 
   async #startAll(): Promise<void> {
-    const { config, logger, fatal } = this.#options;
+    const { config, logger, fatal, network, isEmbedded = false } = this.#options;
     // Loading code blocks the event loop, so it must happen before any replica runs.
     const frontends = await loadFrontends(config);
+    const metrics = isEmbedded ? null : await loadMetrics();
     this.#checkOpen();
     const directory = (this.#directory = StoreDirectory.open(config.dataDir));
     // Before registering, so that a store whose engine cannot run never joins the cluster.
@@ -158,8 +157,7 @@ export class StoreServer {
     });
     const accelerator = selectAccelerator(config.engine.accelerator, binding, logger);
     const runtime = this.#runtime;
-    const port = new PortListener({ runtime, logger, tls: this.#tls?.accepting });
-    this.#port = await port.listen(config.address);
+    const port = (this.#port = await network.bind(config.address, { runtime, logger, tls: this.#tls?.accepting }));
     if (this.#closing !== null) await port.close();
     this.#checkOpen();
     this.address = withPort(config.advertiseAddress ?? config.address, port.port);
@@ -173,14 +171,14 @@ export class StoreServer {
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
     const engineSettings = { ...config.engine, binding, accelerator, path: directory.enginePath, onFatal: fatal };
-    this.#engine = await openEngine(engineSettings, logger);
+    this.#engine = await openEngine({ ...engineSettings, releasesWalSpace: isEmbedded }, logger);
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const lineage = await this.#openLineage(directory, disk, this.#raftLog);
     const ids = { hostId: storeId, clusterId, incarnation, lineage, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
-    const transport = new TcpTransport(self, this.#tls?.dialling('store'));
+    const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
     const store = (this.#store = await Store.open({
       clusterId,
       storeId,
@@ -205,7 +203,8 @@ export class StoreServer {
       diskReserveBytes: config.diskReserveBytes,
       lostRows: readLostRows(directory.enginePath),
       raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
-      eventLoopLag: eventLoopLag(),
+      // Sampling the lag wakes an idle process 50 times per second.
+      ...(isEmbedded ? {} : { eventLoopLag: eventLoopLag() }),
       processUsage,
       slowRequestMs: config.slowRequestMs,
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
@@ -221,15 +220,18 @@ export class StoreServer {
     let registry: Registry | null = null;
     const streams = shareStreams(runtime, (id) => id === storeId || transport.isConnected(id));
     const services = this.#createServices(store, streams, () => registry);
-    this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger, isServing: false });
+    this.#grpc = await port.serve({ services, acceptFrames, isServing: false });
     await this.#registration.announce(lineage);
     this.#checkOpen();
     await store.start();
+    if (!config.raft.leases) await store.electSoleVoters();
     this.#grpc.setServing(true);
     await this.#startFrontends(store, streams, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
-    registry = storeMetrics(store, this.#raftLog, transport);
-    this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
+    if (metrics !== null) {
+      registry = metrics.storeMetrics(store, this.#raftLog, transport);
+      this.#metrics = await metrics.startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
+    }
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }
 
@@ -357,6 +359,12 @@ async function loadFrontends({ redisAddress, denoKvAddress }: StoreConfig): Prom
     redis: redisAddress === undefined ? null : (await import('../src/frontends/redis/index.js')).RedisServer,
     denoKv: denoKvAddress === undefined ? null : (await import('../src/frontends/deno_kv/index.js')).DenoKvServer,
   };
+}
+
+async function loadMetrics() {
+  const { storeMetrics } = await import('./store_metrics.js');
+  const { startMetricsServer } = await import('../src/net/transport/port/metrics.js');
+  return { storeMetrics, startMetricsServer };
 }
 
 type SharedStreams = () => Promise<OpenStreams>;

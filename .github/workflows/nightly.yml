@@ -20,7 +20,22 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [runtimes, harper, releases, faults, recovery, contract, tools, commands, load, seeds, seeds2, random]
+        part:
+          [
+            runtimes,
+            harper,
+            releases,
+            faults,
+            recovery,
+            contract,
+            embedded,
+            tools,
+            commands,
+            load,
+            seeds,
+            seeds2,
+            random,
+          ]
     steps:
       - uses: actions/checkout@v4
         with:

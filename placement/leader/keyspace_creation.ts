@@ -7,6 +7,7 @@ import { CreateKeyspaceRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { placeInSteps } from '../planning/initial_placement.js';
 import { distinctHosts, distinctValues } from '../planning/isolation.js';
+import { chooseReplicaCount } from './growth.js';
 import type { LeaderWork } from './leader_work.js';
 import {
   keyspacesMax,
@@ -41,7 +42,11 @@ export interface KeyspaceSpec {
 const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 
 /** @throws TypedFailure InvalidArgument that names the field */
-export function checkKeyspaceRequest(request: CreateKeyspaceRequest, policy: PlacementRules | null): KeyspaceSpec {
+export function checkKeyspaceRequest(
+  request: CreateKeyspaceRequest,
+  policy: PlacementRules | null,
+  defaultCount = replicaCountDefault,
+): KeyspaceSpec {
   const { name, replicaCount } = request;
   const nameBytes = Buffer.byteLength(name, 'utf8');
   if (nameBytes === 0) rejectArgument('name', 'NAME_EMPTY', 'a keyspace needs a name');
@@ -60,7 +65,7 @@ export function checkKeyspaceRequest(request: CreateKeyspaceRequest, policy: Pla
     rejectArgument('replica_count', 'REPLICA_COUNT_NOT_VOTERS', message);
   }
   const { partitioning, startKeys } = checkPartitioning(request);
-  const rules = policy ?? plainRules(replicaCount === 0 ? replicaCountDefault : replicaCount);
+  const rules = policy ?? plainRules(replicaCount === 0 ? defaultCount : replicaCount);
   return { name, partitioning, startKeys, rules, hasPolicy: policy !== null };
 }
 
@@ -147,7 +152,8 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
   const { member, work, until } = ctx;
   const find = (): KeyspaceRecord | undefined => member.state.keyspaces.named(defaultKeyspaceName);
   if (find() === undefined && !member.state.metaRecord.hadDefaultKeyspace) {
-    const spec = checkKeyspaceRequest(CreateKeyspaceRequest.fromPartial({ name: defaultKeyspaceName }), null);
+    const request = CreateKeyspaceRequest.fromPartial({ name: defaultKeyspaceName });
+    const spec = checkKeyspaceRequest(request, null, chooseReplicaCount(member.state));
     // In a cluster that has just started, the stores will register soon. Wait for them, but keep half of the
     // caller's time for the creation.
     const { voters } = spec.rules;

@@ -24,6 +24,7 @@ import { ClusterMonitor } from './cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
+import { planGrowth } from './growth.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceDrops } from './keyspace_drops.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
@@ -407,6 +408,7 @@ export class LeaderWork {
     this.eventWatch.checkStores();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.flush();
     this.#tombstoneDrainedStores();
+    for (const command of planGrowth(this.view)) this.#background(command);
     if (this.#options.settings.openAccess === true && this.view.state.access.rules.required) this.#openAccess();
   }
 

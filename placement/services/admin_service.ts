@@ -15,6 +15,7 @@ import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, workPerTurnMax }
 import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
 import { findQuorumLoss } from '../operators/quorum_check.js';
+import { chooseReplicaCount } from '../leader/growth.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -201,7 +202,8 @@ async function makeKeyspace(
   request: CreateKeyspaceRequest,
 ): Promise<{ keyspace: Keyspace | undefined; changes: string[] }> {
   const { member, work, caller, until } = ctx;
-  const spec = checkKeyspaceRequest(request, request.policy === undefined ? null : checkPolicy(request.policy));
+  const policy = request.policy === undefined ? null : checkPolicy(request.policy);
+  const spec = checkKeyspaceRequest(request, policy, chooseReplicaCount(member.state));
   checkPolicyFits(member, spec.rules);
   if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
   const keyspaceId = await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${spec.name}`], () =>

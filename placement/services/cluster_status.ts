@@ -1,6 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { plural } from '../../src/base/plural.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
+import { findSingleCopyWarnings } from '../leader/growth.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { listedIssuesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
@@ -101,6 +102,7 @@ function judgeHealth(
   const { state, options } = member;
   const mirrors = listMirrors(state, work?.view ?? null, options.runtime.wallMs());
   const warnings = [
+    ...findSingleCopyWarnings(state, () => member.groupStatus().confState.voters.length),
     ...findMachineWarnings(state, dependents),
     ...findMirrorWarnings(mirrors),
     ...(work === null

@@ -5,7 +5,7 @@ import {
   type StoreSessionRequest,
   type StoreSessionResponse,
 } from '../../src/gen/skerry/v1/placement.js';
-import { DeferredRequest } from '../../src/net/transport/port/request_bounds.js';
+import { DeferredRequest } from '../../src/net/transport/port/deferred_request.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { closingFrame, redirect, type StoreSession } from '../leader/store_sessions.js';

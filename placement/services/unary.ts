@@ -1,4 +1,4 @@
-import { type Metadata, type MethodDefinition, type sendUnaryData, type ServerUnaryCall, status } from '@grpc/grpc-js';
+import type { Metadata, MethodDefinition, sendUnaryData, ServerUnaryCall } from '@grpc/grpc-js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import {
@@ -11,6 +11,7 @@ import {
 import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { type Headers, RpcError } from '../../src/net/rpc/channel.js';
+import { statusCodes } from '../../src/net/rpc/grpc_format.js';
 import { resolveClusterId } from '../../src/compat/connections.js';
 import { generationCheckWaitMs, leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -208,7 +209,8 @@ export function serve<Q extends object, A extends UnaryReply>(
           respond(rejected(error.typed));
           return;
         }
-        callback({ code: status.INTERNAL, details: 'internal error; see the log of the placement member' });
+        // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- avoids grpc-js
+        callback({ code: statusCodes.internal, details: 'internal error; see the log of the placement member' });
         member.options.fatal(toError(error));
       },
     );

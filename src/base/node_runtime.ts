@@ -34,6 +34,7 @@ function toTimerHandle(begin: (due: () => void) => TimerHandle, fn: () => void):
       timer.cancel();
       immediate?.cancel();
     },
+    unref: () => timer.unref?.(),
   };
 }
 

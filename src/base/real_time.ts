@@ -38,7 +38,7 @@ const callbackTimers: RealTimers = {
   },
   interval: (periodMs, fn) => {
     const timer = setInterval(fn, periodMs);
-    return { cancel: () => clearInterval(timer) };
+    return { cancel: () => clearInterval(timer), unref: () => void timer.unref() };
   },
   immediate: (fn) => {
     const immediate = setImmediate(fn);
@@ -62,12 +62,18 @@ const schedulerTimers: RealTimers = {
     return { cancel: () => cancelled.abort() };
   },
   interval: (periodMs, fn) => {
+    let keepsProcess = true;
     const tick = (): void => {
-      timer = schedulerTimers.timeout(periodMs, tick);
+      timer = schedulerTimers.timeout(periodMs, tick, keepsProcess);
       fn();
     };
     let timer = schedulerTimers.timeout(periodMs, tick);
-    return { cancel: () => timer.cancel() };
+    const unref = (): void => {
+      keepsProcess = false;
+      timer.cancel();
+      timer = schedulerTimers.timeout(periodMs, tick, false);
+    };
+    return { cancel: () => timer.cancel(), unref };
   },
   immediate: (fn) => {
     let isCancelled = false;

@@ -6,6 +6,8 @@
 export interface TimerHandle {
   /** Idempotent; after it the callback does not run. */
   cancel(): void;
+  /** Lets the process exit although the timer is running. Only real periodic timers have it. */
+  unref?(): void;
 }
 
 export interface Runtime {
@@ -25,6 +27,11 @@ export interface Runtime {
   every(periodMs: number, fn: () => void): TimerHandle;
   /** A float in [0, 1). */
   random(): number;
+  /**
+   * Keeps the process alive until the result is cancelled. Only an embedded database needs it, because its
+   * connections do not.
+   */
+  keepAlive?(): TimerHandle;
 }
 
 /** A random integer in [min, max]. */

@@ -1,4 +1,4 @@
-import { type handleUnaryCall, type Metadata, type ServerDuplexStream, status } from '@grpc/grpc-js';
+import type { handleUnaryCall, Metadata, ServerDuplexStream } from '@grpc/grpc-js';
 import { clusterMismatch, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
 import type { Check, KvServer, Mutation, ScanResponse, SetResponse } from '../../src/gen/skerry/v1/kv.js';
 import {
@@ -8,6 +8,7 @@ import {
   ScanOp,
   WriteCommand,
 } from '../../src/gen/skerry/v1/kv.js';
+import { statusCodes } from '../../src/net/rpc/grpc_format.js';
 import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls_acceptor.js';
 import type { GrpcService } from '../../src/net/transport/port/grpc_server.js';
 import type { RowsResult, WireOp, WriteResult } from '../../src/net/wire/kv_codec.js';
@@ -118,7 +119,8 @@ function unary<Request extends { readonly header: RequestHeader | undefined }, R
   return (call, callback) => {
     handle(new UnaryCall(service, identifyRequester(call), call.request.header), call.request).then(
       (response) => callback(null, response),
-      (error: unknown) => callback({ code: status.INTERNAL, details: errorMessage(error) }),
+      // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- avoids grpc-js
+      (error: unknown) => callback({ code: statusCodes.internal, details: errorMessage(error) }),
     );
   };
 }
@@ -206,7 +208,7 @@ function batchHandler(service: KvService): (call: ServerDuplexStream<Buffer, Buf
       resume: () => void call.resume(),
       end: (problem) => {
         if (problem === null) call.end();
-        else call.emit('error', { code: status.INVALID_ARGUMENT, details: problem });
+        else call.emit('error', { code: statusCodes.invalidArgument, details: problem });
       },
     });
     call.on('data', (frame: Buffer) => stream.frame(frame));

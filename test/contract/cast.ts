@@ -4,7 +4,7 @@ import { errorMessage } from '../../src/base/thrown.js';
 import type { ClientWorker, WorkerRequest, WorkerResponse } from '../clients/workers.js';
 import { eventually } from '../cluster/support.js';
 import { type EntryPoint, type EntryPointName, entryPoints } from './entry_points.js';
-import type { DriverOptions, Stage } from './stage.js';
+import type { DriverOptions, Venue } from './stage.js';
 
 /** It only detects hangs, and is far above what any step takes on a busy machine. */
 export const hangMs = 60_000;
@@ -79,7 +79,7 @@ export class Cast {
 
   constructor(
     t: Test,
-    stage: Stage,
+    stage: Venue,
     names: readonly EntryPointName[],
     options: DriverOptions = {},
     observerToken?: string,

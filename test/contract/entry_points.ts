@@ -33,13 +33,11 @@ const python: EntryPoint = {
   samples: ['False', 'infinity', 'an unpaired surrogate'],
 };
 
+const javaScript: EntryPoint = { ...python, samples: ['an unpaired surrogate', 'a Map', 'NaN'] };
+
 const table = {
-  JavaScript: {
-    model: 'native',
-    hasRecipes: true,
-    limits: { ...native, timeoutMs: dayMs },
-    samples: ['an unpaired surrogate', 'a Map', 'NaN'],
-  },
+  JavaScript: javaScript,
+  Embedded: javaScript,
   Go: {
     model: 'native',
     hasRecipes: true,

@@ -55,6 +55,9 @@ export interface DriverOptions {
   readonly token?: string;
 }
 
+/** What the scenarios need that also apply to an embedded database. */
+export type Venue = Pick<Stage, 'tls' | 'storePid' | 'setNetwork' | 'startDriver' | 'startObserver'>;
+
 /**
  * The cluster that all scenarios share: three stores, each port behind a link and optionally behind nginx.
  *
@@ -114,6 +117,11 @@ export class Stage {
 
   get tls(): DriverTarget['tls'] {
     return this.cluster.connection.tls as DriverTarget['tls'];
+  }
+
+  /** The process of the first store. */
+  get storePid(): number {
+    return must(this.cluster.stores[0], 'a store').pid;
   }
 
   /** Runs the command line, and returns its output. */
@@ -176,6 +184,8 @@ export class Stage {
         const storeProtocol = this.#network.proxy === 'http2' ? 'grpc' : 'tcp';
         return runInNode({ ...at('native'), address: cluster.placement, driver: 'JavaScript', storeProtocol });
       }
+      case 'Embedded':
+        throw new Error('an embedded database has its own stage');
       case 'Go':
         return spawnWorker(name, [...env, 'GORACE=atexit_sleep_ms=0', this.#goWorker, cluster.placement, keyspace]);
       case 'Python (asyncio)':

@@ -66,4 +66,9 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
     const placement = must(/export SKERRY_PLACEMENT=(\S+)/.exec(tour)?.[1], `an address in: ${tour}`);
     t.equal(await run(t, [process.execPath, 'try.mjs'], placement), '1n\n');
   });
+
+  await t.test('the embedded database keeps its data between runs, and the command reads it', async (t) => {
+    for (const count of ['1n\n', '2n\n']) t.equal(await run(t, [process.execPath, 'embedded.mjs']), count);
+    t.match(await run(t, ['npx', '--no-install', 'skerry', '--database', 'data', 'kv', 'export']), /"starts"/);
+  });
 });

@@ -5,7 +5,7 @@ import { placementPort } from '../../src/tools/cli/playground/limits.js';
 import { blocks } from '../support/pages.js';
 import type { Projects } from './projects.js';
 
-export const [connectExample = '', testingExample = ''] = blocks('README.md', 'ts');
+export const [connectExample = '', embeddedExample = '', testingExample = ''] = blocks('README.md', 'ts');
 
 /**
  * Writes the examples of the README into a project. Only the address differs from the printed text, because
@@ -14,10 +14,11 @@ export const [connectExample = '', testingExample = ''] = blocks('README.md', 't
 export function writeExamples(directory: string): void {
   const connecting = connectExample.replace(`'127.0.0.1:${placementPort}'`, 'process.env.SKERRY_PLACEMENT');
   writeFileSync(join(directory, 'try.mjs'), connecting);
+  writeFileSync(join(directory, 'embedded.mjs'), embeddedExample);
   writeFileSync(join(directory, 'testing.mjs'), testingExample);
 }
 
-/** Runs both examples in a project, the first against a playground that `launcher` (such as npx) starts. */
+/** Runs the examples in a project, the first against a playground that `launcher` (such as npx) starts. */
 export async function checkExamples(
   t: Test,
   projects: Projects,
@@ -31,4 +32,5 @@ export async function checkExamples(
   t.match(printed, /^1n$/m);
   t.match(printed, /See it live in a browser/, 'the dashboard is part of the package');
   t.equal(await projects.succeeds(t, directory, process.execPath, ['testing.mjs'], { NO_COLOR: '1' }), 'null\n');
+  t.match(await projects.succeeds(t, directory, process.execPath, ['embedded.mjs'], { NO_COLOR: '1' }), /^\d+n\n$/);
 }

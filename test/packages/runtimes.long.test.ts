@@ -4,7 +4,7 @@ import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from '../cluster/support.js';
 import { Projects } from './projects.js';
-import { checkExamples, connectExample, testingExample, writeExamples } from './readme_programs.js';
+import { checkExamples, connectExample, embeddedExample, testingExample, writeExamples } from './readme_programs.js';
 import { checkTestRunners, testRunners } from './test_runners.js';
 import { installTools } from './tools.js';
 
@@ -38,6 +38,7 @@ t.test('the packed packages work with other runtimes and tools', { skip: await p
     write('connecting.mts', connectExample);
     write('client.mts', connectExample.replace("'skerry'", "'skerry-client'"));
     write('testing.mts', testingExample);
+    write('embedded.mts', embeddedExample);
     write(
       'mixed.mts',
       `import { connect, type Kv } from 'skerry-client';
@@ -49,7 +50,7 @@ t.test('the packed packages work with other runtimes and tools', { skip: await p
     );
     const flags = ['--strict', '--skipLibCheck', 'false', '--types', 'node', '--target', 'es2022', '--noEmit'];
     const lib = ['--lib', 'es2023,esnext.disposable'];
-    const files = ['connecting.mts', 'client.mts', 'testing.mts', 'mixed.mts'];
+    const files = ['connecting.mts', 'client.mts', 'testing.mts', 'embedded.mts', 'mixed.mts'];
     // Users have either compiler, and the native one needs far less CPU time.
     for (const [compiler, module, resolution] of [
       ['typescript', 'nodenext', 'nodenext'],

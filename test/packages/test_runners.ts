@@ -19,6 +19,17 @@ test('fake timers', async () => {
     await cluster.stop();
   }
 }, 120_000);
+test('an embedded database, reloaded and left open', async () => {
+  ${runner}.useFakeTimers({ now: 0 });
+  for (const count of [1n, 2n]) {
+    ${runner}.resetModules();
+    const kv = await (await import('skerry/embedded')).open('data-${runner}');
+    expect(await kv.increment('count')).toBe(count);
+    const lock = await kv.lock('lock');
+    await expect(kv.lock('lock', { timeoutMs: 300 })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    await lock.release();
+  }
+}, 120_000);
 `;
 
 /** Runs the examples of docs/testing-your-app.md unmodified, in a project that has skerry and the runners. */
@@ -33,10 +44,10 @@ export async function checkTestRunners(t: Test, projects: Projects, directory: s
   write('vitest.spec.js', vitest);
   write('fake_v.spec.js', underFakeTimers("import { expect, test, vi } from 'vitest';", 'vi'));
   const vitestRun = ['node_modules/.bin/vitest', 'run', '--no-file-parallelism'];
-  t.match(await node(...vitestRun, 'vitest.spec.js', 'fake_v.spec.js'), /Tests +2 passed/);
+  t.match(await node(...vitestRun, 'vitest.spec.js', 'fake_v.spec.js'), /Tests +3 passed/);
 
   write('jest.spec.js', vitest.replace(/^.*'vitest';\n/, ''));
   write('fake_j.spec.js', underFakeTimers("import { jest } from '@jest/globals';", 'jest'));
   const jestRun = ['--experimental-vm-modules', 'node_modules/.bin/jest', '--runInBand'];
-  t.match(await node(...jestRun, 'jest.spec.js', 'fake_j.spec.js'), /Tests: +2 passed/);
+  t.match(await node(...jestRun, 'jest.spec.js', 'fake_j.spec.js'), /Tests: +3 passed/);
 }

@@ -2,6 +2,7 @@ import { type ChildProcessWithoutNullStreams, execFileSync, spawn, spawnSync } f
 import { once } from 'node:events';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { tcpNetwork } from '../../src/server/tcp_network.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { storeConfigSchema } from '../../store/store_config.js';
@@ -70,7 +71,12 @@ await t.test('a store whose start fails reports the error even if it cannot clos
   // The start fails before the store uses either address.
   const dataDir = testDirectory(t, { identity: 'corrupt' });
   const config = storeConfigSchema.parse({ dataDir, address: '127.0.0.1:0', placement: ['127.0.0.1:1'] });
-  const server = new StoreServer({ config, logger: silentLogger, fatal: (error) => t.threw(error) });
+  const server = new StoreServer({
+    network: tcpNetwork,
+    config,
+    logger: silentLogger,
+    fatal: (error) => t.threw(error),
+  });
   server.close = () => new Promise(() => undefined);
   await assertRejects(t, server.start(), { message: /identity is corrupt/ });
 });

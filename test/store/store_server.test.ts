@@ -4,6 +4,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
 import { resolveConfig } from '../../src/base/config/config_schema.js';
 import { partitioningHash } from '../../src/model/encoded_key.js';
+import { tcpNetwork } from '../../src/server/tcp_network.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { clusterMismatch, failedPrecondition, keyspaceNotFound } from '../../src/model/wire_errors.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
@@ -111,6 +112,7 @@ async function startStore(
     ...extra,
   };
   const server = new StoreServer({
+    network: tcpNetwork,
     config: configOf(values),
     logger: silentLogger,
     fatal: (error) => void fatals.push(error),
@@ -319,6 +321,7 @@ t.test('a store that is starting or waits for placement can be stopped, and rele
   const values = { placement: ['127.0.0.1:1'], data_dir: join(testDirectory(t), 'store') };
   for (const delayMs of [null, 0, 200]) {
     const server = new StoreServer({
+      network: tcpNetwork,
       config: configOf(values),
       logger: silentLogger,
       fatal: (error) => t.fail(error.message),

@@ -52,9 +52,9 @@ export class Invoker implements CallTarget {
     yield* call.run(this, request, options);
   }
 
-  close(): void {
+  close(message?: string): void {
     this.#runner?.close();
-    this.#binding.close();
+    this.#binding.close(message);
   }
 
   #startTraced<I, O extends object, R, T>(

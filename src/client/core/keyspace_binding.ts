@@ -47,9 +47,9 @@ export class KeyspaceBinding {
     return rebinding;
   }
 
-  close(): void {
+  close(message?: string): void {
     this.#isClosed = true;
-    this.#core.close();
+    this.#core.close('CLIENT_CLOSED', message);
   }
 
   /** An idle client also moves, because its core keeps being notified that the keyspace was dropped. */

@@ -45,6 +45,10 @@ const { noOptions } = check;
 export class KeyspaceClient {
   readonly history: KeyspaceHistory;
   readonly mirror: MirrorAccess;
+  /** Releases what the client was opened on, such as an embedded database. It must not reject. */
+  onClose: (() => Promise<void>) | null = null;
+  /** The result of `onClose`, after close(). */
+  released: Promise<void> | undefined;
   readonly #calls: Invoker;
   readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
 
@@ -270,8 +274,10 @@ export class KeyspaceClient {
     return this.#core.locks.track(work);
   }
 
-  close(): void {
+  /** Unfinished and later calls fail with CLIENT_CLOSED, and with `message` if it is given. */
+  close(message?: string): void {
     void this.history.closeSnapshots();
-    this.#calls.close();
+    this.#calls.close(message);
+    this.released ??= this.onClose?.();
   }
 }

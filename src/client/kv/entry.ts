@@ -39,7 +39,7 @@ export interface Scope extends LeaseHost {
   /** The default timeout of a call. */
   readonly timeoutMs: number;
   /** The running queue consumers, which close() aborts. */
-  readonly consumers: Set<{ abort(): void }>;
+  readonly consumers: Set<{ abort(): void; fail(error: unknown): void }>;
 }
 
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. See ValueCodec for `isBorrowed`. */

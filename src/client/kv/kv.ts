@@ -395,6 +395,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     await Promise.all([...leases].map((lease) => lease.release()));
     await Promise.all([client.settled(), client.history.closeSnapshots()]);
     client.close();
+    await client.released;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

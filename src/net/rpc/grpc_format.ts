@@ -53,6 +53,9 @@ export interface GrpcStatus {
   readonly message: string;
 }
 
+/** The codes that services use. Importing them from grpc-js would load it in an embedded database. */
+export const statusCodes = { invalidArgument: 3, unimplemented: 12, internal: 13, unavailable: 14 } as const;
+
 /** The names of the status codes, indexed by code (grpc/grpc, doc/statuscodes.md). */
 const names = (
   'OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED ' +

@@ -107,6 +107,8 @@ export interface StorageSettings {
   readonly backgroundJobs?: number;
   /** Uses the accelerator, which must be available (selectAccelerator). Default false. */
   readonly accelerator?: boolean | undefined;
+  /** Frees the space that RocksDB reserves for its first WAL file. Default false. */
+  readonly releasesWalSpace?: boolean | undefined;
 }
 
 const cacheBytesMax = 0xffffffff;

@@ -67,6 +67,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
       backgroundJobs,
       alwaysUsesReaders,
       accelerator,
+      releasesWalSpace: options.releasesWalSpace,
     },
     name: 'skerry-storage',
   });

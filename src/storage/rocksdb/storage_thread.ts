@@ -34,6 +34,7 @@ import {
 import { RocksdbView, toSizeSource } from './rocksdb_reader.js';
 import { readSavedSizes, SizeSaver } from './saved_sizes.js';
 import { estimateInReaders } from './size_estimates.js';
+import { releaseWalSpace } from './wal_space.js';
 import { syncWalFiles } from './wal_sync.js';
 
 const port = must(parentPort, 'the storage thread has a parent');
@@ -80,16 +81,18 @@ class Storage {
   #readKeys = 0;
   readonly #syncs: number[] = [];
   #isSyncing = false;
+  #mustReleaseWalSpace: boolean;
 
   constructor(
     db: Database,
     readers: ReaderPool,
-    { path: directory, alwaysUsesReaders = false }: ThreadSettings,
+    { path: directory, alwaysUsesReaders = false, releasesWalSpace = false }: ThreadSettings,
     isNew: boolean,
   ) {
     this.#db = db;
     this.#directory = directory;
     this.#readers = readers;
+    this.#mustReleaseWalSpace = releasesWalSpace;
     this.#gets = new PointReads(db, readers, alwaysUsesReaders ? 0 : slowGetMs);
     this.#scans = new LiveScans(db, this.#emptySpans, readers, alwaysUsesReaders ? 0 : slowSeekMs);
     this.#sizes = new SizeMap(toSizeSource(db, this.#scans.reader), readSavedSizes(directory));
@@ -278,6 +281,10 @@ class Storage {
 
   #flushWrites(): void {
     if (this.#failure === null && this.#applier.dirty) this.#guard(() => this.#applier.flush(false));
+    if (this.#mustReleaseWalSpace && this.#writes.length > 0) {
+      this.#mustReleaseWalSpace = false;
+      this.#guard(() => releaseWalSpace(this.#directory));
+    }
     for (const id of this.#writes) this.#finish(id);
     this.#writes.length = 0;
   }

@@ -2,7 +2,7 @@ import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hasCode } from '../../base/thrown.js';
 
-const walName = /^\d+\.log$/;
+export const walName = /^\d+\.log$/;
 
 /**
  * Makes all completed writes of an open database durable, without blocking the calling thread. A sync through

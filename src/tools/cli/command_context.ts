@@ -1,3 +1,4 @@
+import { resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { parseDuration, parseMilliseconds } from '../../base/duration_text.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
@@ -13,12 +14,16 @@ import {
   type Kv,
   type Locality,
 } from '../../client/index.js';
+import type { EmbeddedHandle } from '../../embedded/attachment.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import type { Format } from './output.js';
 
 /** The connection options that all commands share. This file also opens and closes their clients. */
 export interface CommonOptions {
   readonly placement?: string;
+  readonly database?: string;
+  /** The connection to `database`, which replaces `placement` (database_option.ts). */
+  readonly embedded?: EmbeddedHandle['connection'];
   readonly tls?: boolean;
   readonly tlsCa?: string | undefined;
   readonly tlsCert?: string | undefined;
@@ -69,6 +74,11 @@ export function duration(text: string): number {
 export function addCommonOptions(program: Command): Command {
   return program
     .addOption(new Option('--placement <members>', 'placement members as host:port,host:port').env('SKERRY_PLACEMENT'))
+    .addOption(
+      new Option('--database <directory>', 'directory of an embedded database, instead of --placement').env(
+        'SKERRY_DATABASE',
+      ),
+    )
     .addOption(
       new Option('--token <token>', 'access token; prefer the environment variable, which other users cannot see').env(
         'SKERRY_TOKEN',
@@ -134,8 +144,9 @@ function resolveTls(options: CommonOptions): ClientTls | undefined {
 
 export function connectionOptions(
   options: CommonOptions,
-): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
-  const { token, timeout: timeoutMs } = options;
+): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls' | 'dial' | 'runtime'> {
+  const { token, timeout: timeoutMs, embedded } = options;
+  if (embedded !== undefined) return { ...embedded, token, timeoutMs };
   return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
 }
 
@@ -155,7 +166,11 @@ export function buildEnvironment(options: CommonOptions): Record<string, string>
   const variables = Object.entries(given).flatMap(([name, value]) =>
     value === undefined ? [] : [[`SKERRY_${name}`, value]],
   );
-  return { SKERRY_PLACEMENT: resolvePlacement(options), ...(Object.fromEntries(variables) as Record<string, string>) };
+  const target =
+    options.embedded === undefined
+      ? { SKERRY_PLACEMENT: resolvePlacement(options), SKERRY_DATABASE: '' }
+      : { SKERRY_PLACEMENT: '', SKERRY_DATABASE: resolve(options.database ?? '') };
+  return { ...target, ...(Object.fromEntries(variables) as Record<string, string>) };
 }
 
 /** Runs `use` with a client, and closes the client afterwards even if `use` fails. */

@@ -2,6 +2,7 @@ import { Command, CommanderError } from 'commander';
 import { redactSecrets } from '../../base/redact.js';
 import { addCommonOptions, commonOptions } from './command_context.js';
 import { CommandError, describeError, errorJson, chooseExitCode, exitCodes } from './command_errors.js';
+import { attachDatabase } from './database_option.js';
 import { escapeLines, message, printAs } from './output.js';
 import { packageVersion } from '../../base/package_root.js';
 
@@ -11,6 +12,7 @@ import { packageVersion } from '../../base/package_root.js';
  */
 const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['playground', async () => (await import('./playground/command.js')).playgroundCommand()],
+  ['serve', async () => (await import('./serve/command.js')).serveCommand()],
   ['kv', async () => (await import('./commands/kv_command.js')).kvCommand()],
   ['keyspace', async () => (await import('./commands/keyspace_command.js')).keyspaceCommand()],
   ['shard', async () => (await import('./commands/shard_command.js')).shardCommand()],
@@ -87,8 +89,13 @@ export async function main(args: readonly string[]): Promise<void> {
     printError(error);
     process.exit(exitCodes.failure);
   });
+  let release = (): Promise<void> => Promise.resolve();
   try {
     const root = await program(json, args[0]);
+    root.hook('preAction', async () => {
+      const database = await attachDatabase(root);
+      if (database !== null) release = () => database.release();
+    });
     await root.parseAsync(args, { from: 'user' });
   } catch (error) {
     if (!(error instanceof CommanderError)) {
@@ -99,5 +106,7 @@ export async function main(args: readonly string[]): Promise<void> {
     // Commander also throws, with exit code 0, for --help and --version. Anything else is a usage error.
     process.exitCode = error.exitCode === 0 ? exitCodes.ok : exitCodes.usage;
     if (json && error.exitCode !== 0) printError(usageError(error));
+  } finally {
+    await release();
   }
 }

@@ -2,12 +2,13 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
 import type { connect, ConnectOptions } from '../../../src/client/index.js';
+import type { open } from '../../../src/embedded/index.js';
 import { JavaScriptWorker, type LocalWorker, type WorkerRequest } from '../../clients/workers.js';
 import type { DriverTarget } from './target.js';
 
 /** Runs a driver in a process of its own, which a scenario can freeze. Its argument is a ProcessSettings. */
 export interface ProcessSettings extends DriverTarget, Pick<ConnectOptions, 'storeProtocol'> {
-  readonly driver: 'JavaScript' | 'gateway';
+  readonly driver: 'JavaScript' | 'gateway' | 'embedded';
   /** The package whose client is tested. */
   readonly root: string;
 }
@@ -15,6 +16,12 @@ export interface ProcessSettings extends DriverTarget, Pick<ConnectOptions, 'sto
 async function createWorker(settings: ProcessSettings): Promise<LocalWorker> {
   const { driver, root, address, ...options } = settings;
   if (driver === 'gateway') return new (await import('./gateway.js')).GatewayDriver(settings);
+  if (driver === 'embedded') {
+    const embedded = (await import(pathToFileURL(join(root, 'dist/programs/embedded.js')).href)) as {
+      open: typeof open;
+    };
+    return new JavaScriptWorker(await embedded.open(address, { keyspace: options.keyspace }));
+  }
   const client = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as {
     connect: typeof connect;
   };

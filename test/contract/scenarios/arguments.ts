@@ -3,7 +3,7 @@ import type { Test } from 'tap';
 import type { WorkerResponse } from '../../clients/workers.js';
 import { Cast, hangMs, type Role } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
-import type { Stage } from '../stage.js';
+import type { Venue } from '../stage.js';
 
 function assertRejected({ error, message, mayBeApplied }: WorkerResponse): void {
   assert.ok(
@@ -16,11 +16,11 @@ function assertRejected({ error, message, mayBeApplied }: WorkerResponse): void 
  * The largest write or watch takes many seconds of CPU time. Only the nightly variant, which has TLS, sends
  * one to each port of the store. The clients share these paths, and send one that is merely large.
  */
-function chooseSize({ tls }: Stage, { name, model }: Role, limit: number, large: number): number {
+function chooseSize({ tls }: Venue, { name, model }: Role, limit: number, large: number): number {
   return tls !== undefined && (model !== 'native' || name === 'Gateway') ? limit : Math.min(limit, large);
 }
 
-export async function checkLimits(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkLimits(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   const cast = new Cast(t, stage, names, { keyspace: 'large' });
   await cast.each('the longest key, and a longer one', async ({ client, observer, limits, key }) => {
     const longest = key('').padEnd(limits.keyLength, 'k');
@@ -63,7 +63,7 @@ export async function checkLimits(t: Test, stage: Stage, names: readonly EntryPo
   });
 }
 
-export async function checkValues(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkValues(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   const cast = new Cast(t, stage, names);
   await cast.each('texts and a bound', async ({ client, observer, key }) => {
     const texts = ['', 'a\0b', '"\\\r\n', 'ü😀'];

@@ -6,13 +6,13 @@ import { must } from '../../../src/base/assert.js';
 import { streamMemoryLimits } from '../../../src/frontends/shared/limits.js';
 import { Cast, hangMs } from '../cast.js';
 import { type EntryPoint, type EntryPointName, entryPoints } from '../entry_points.js';
-import type { Stage } from '../stage.js';
+import type { Venue } from '../stage.js';
 
 const mebibyte = 1024 * 1024;
 const residentMiB = (pid: number): number =>
   Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024;
 
-export async function checkUnreadStreams(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkUnreadStreams(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   const growthMiBMax = streamMemoryLimits.bytesMax / mebibyte;
   const value = 'x'.repeat(60_000);
   // 23 MiB in four shards, or less for the models whose keyspaces are replicated.
@@ -26,7 +26,7 @@ export async function checkUnreadStreams(t: Test, stage: Stage, names: readonly 
     }
   }
   await cast.each('connects', ({ client, key }) => client.run({ op: 'get', key: key('watched') }));
-  const { pid } = must(stage.cluster.stores[0], 'a store');
+  const pid = stage.storePid;
   const beforeMiB = residentMiB(pid);
   // Without a bound, this many streams would take several times the permitted memory.
   const streams = 24;
@@ -57,7 +57,7 @@ export async function checkUnreadStreams(t: Test, stage: Stage, names: readonly 
   });
 }
 
-export async function checkSlowLink(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkSlowLink(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   // The transfer outlasts every keepalive timeout.
   const transferSeconds = 8;
   const lengthOf = (model: EntryPoint['model']): number =>
@@ -74,7 +74,7 @@ export async function checkSlowLink(t: Test, stage: Stage, names: readonly Entry
   );
 }
 
-export async function checkCancellations(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkCancellations(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   stage.setNetwork({ onlyFirst: true });
   await new Cast(t, stage, names, { keyspace: 'large' }).each(
     'keeps its other streams',

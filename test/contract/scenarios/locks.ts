@@ -7,7 +7,7 @@ import { assertRejects } from '../../support/assertions.js';
 import { Cast, hangMs, inTime } from '../cast.js';
 import { readTls } from '../drivers/target.js';
 import type { EntryPointName } from '../entry_points.js';
-import type { Stage } from '../stage.js';
+import type { Stage, Venue } from '../stage.js';
 
 const ttlMs = 4_000;
 
@@ -31,27 +31,7 @@ export async function checkFrozenHolder(t: Test, stage: Stage, names: readonly E
       const caller = connectCaller(t, stage);
       const unconfirmed = caller.lock(`unconfirmed ${proxy}`, { ttlMs });
       await unconfirmed.token();
-      await cast.each('keeps its lock until it freezes', async ({ client, observer, key }) => {
-        const { id: handle } = await client.run({ op: 'lock', key: key('held'), ttlMs });
-        const { id: awaited } = await observer.run({ op: 'lock', key: key('awaited'), ttlMs: hangMs });
-        void Promise.allSettled([client.attempt({ op: 'lock', key: key('awaited'), ttlMs })]);
-        const rival = await observer.attempt({ op: 'lock', key: key('held'), ttlMs, timeoutMs: 1.25 * ttlMs });
-        assert.equal(rival.error, 'DEADLINE_EXCEEDED', 'a healthy holder lost its lock');
-        assert.equal((await client.run({ op: 'held', handle })).held, true);
-
-        client.worker.signal?.('SIGSTOP');
-        // The frozen waiter is next, and may be given this lock.
-        await observer.run({ op: 'unlock', handle: awaited });
-        for (const response of await Promise.all(
-          ['held', 'awaited'].map((name) =>
-            observer.attempt({ op: 'lock', key: key(name), ttlMs: hangMs, timeoutMs: 3 * ttlMs }),
-          ),
-        )) {
-          assert.equal(response.error, undefined, 'a frozen client still has a lock after three TTLs');
-        }
-        client.worker.signal?.('SIGCONT');
-        assert.equal((await client.run({ op: 'held', handle })).held, false, 'it has not noticed its loss');
-      });
+      await playFrozenHolder(cast);
       await assertRejects(
         t,
         caller.lock(`unconfirmed ${proxy}`, { noWait: true }).next(),
@@ -63,7 +43,31 @@ export async function checkFrozenHolder(t: Test, stage: Stage, names: readonly E
   }
 }
 
-export async function checkClosing(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function playFrozenHolder(cast: Cast): Promise<void> {
+  await cast.each('keeps its lock until it freezes', async ({ client, observer, key }) => {
+    const { id: handle } = await client.run({ op: 'lock', key: key('held'), ttlMs });
+    const { id: awaited } = await observer.run({ op: 'lock', key: key('awaited'), ttlMs: hangMs });
+    void Promise.allSettled([client.attempt({ op: 'lock', key: key('awaited'), ttlMs })]);
+    const rival = await observer.attempt({ op: 'lock', key: key('held'), ttlMs, timeoutMs: 1.25 * ttlMs });
+    assert.equal(rival.error, 'DEADLINE_EXCEEDED', 'a healthy holder lost its lock');
+    assert.equal((await client.run({ op: 'held', handle })).held, true);
+
+    client.worker.signal?.('SIGSTOP');
+    // The frozen waiter is next, and may be given this lock.
+    await observer.run({ op: 'unlock', handle: awaited });
+    for (const response of await Promise.all(
+      ['held', 'awaited'].map((name) =>
+        observer.attempt({ op: 'lock', key: key(name), ttlMs: hangMs, timeoutMs: 3 * ttlMs }),
+      ),
+    )) {
+      assert.equal(response.error, undefined, 'a frozen client still has a lock after three TTLs');
+    }
+    client.worker.signal?.('SIGCONT');
+    assert.equal((await client.run({ op: 'held', handle })).held, false, 'it has not noticed its loss');
+  });
+}
+
+export async function checkClosing(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   // Nothing expires during the scenario, so only a release can free a lock or a place in its queue.
   const longTtl = { ttlMs: 10 * hangMs };
   await new Cast(t, stage, names).each(

@@ -4,11 +4,11 @@ import type { Test } from 'tap';
 import { eventually } from '../../cluster/support.js';
 import { Cast } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
-import type { Stage } from '../stage.js';
+import type { Venue } from '../stage.js';
 
 const ttlMs = 4_000;
 
-export async function checkRecipes(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkRecipes(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   const cast = new Cast(t, stage, names);
   const shared = { key: '0/text', queue: '0/queue' };
   const letters = new Map(cast.roles.map((role, at) => [role, Array.from('abcd', (letter) => `${letter}${at} `)]));
@@ -62,7 +62,7 @@ export async function checkRecipes(t: Test, stage: Stage, names: readonly EntryP
   });
 }
 
-export async function checkFrozenClient(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function checkFrozenClient(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
   stage.setNetwork({ proxy: 'http2' });
   await new Cast(t, stage, names).each('keeps what it holds until it freezes', async ({ client, observer, key }) => {
     await observer.run({ op: 'enqueue', key: key('queue'), value: 'job' });

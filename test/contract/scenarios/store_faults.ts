@@ -32,53 +32,59 @@ export async function checkStoreFault(
   const store = must(stage.cluster.stores[0], 'a store');
   await stage.leadAtFirstStore();
   stage.setNetwork({ proxy, onlyFirst: true });
-  const cast = new Cast(t, stage, names);
-  const opened = new Map<Role, Streams>();
-  await cast.each('opens its streams', async (role) => opened.set(role, await openStreams(role)));
-  // The waiters need a moment to join their queues.
-  await sleep(500);
-
-  stage.setNetwork({ proxy, isCutOff: fault === 'cutOff' });
-  const faultAtMs = performance.now();
-  const stopped = fault === 'stopping' ? store.stop() : null;
-  if (fault === 'frozen') await store.kill('SIGSTOP');
+  let stopped = null as Promise<void> | null;
   try {
-    await cast.each('each stream moves or fails', async (role) => {
-      const { name, client, observer, key } = role;
-      const { outcomes, awaited, held, lease } = must(opened.get(role), 'the streams');
-      const reactions = [...outcomes].map(async ([kind, outcome]) => {
-        const response = await inTime(reactionMsMax, outcome);
-        const seconds = ((performance.now() - faultAtMs) / 1000).toFixed(1);
-        if (response !== null)
-          t.comment(`${name}: the ${kind} ${response.error === undefined ? 'moved' : 'failed'} after ${seconds} s`);
-        return response === null ? [kind] : [];
-      });
-      await observer.insist({ op: 'put', key: key('watched'), value: 'after' });
-      if (awaited !== null) await observer.insist({ op: 'unlock', handle: awaited });
-      if (role.hasRecipes) {
-        await observer.insist({ op: 'enqueue', key: key('queue'), value: 'after' });
-        await observer.insist({ op: 'lock', key: key('observed'), ttlMs: 60_000 });
-      }
-      const silent = (await Promise.all(reactions)).flat();
-      assert.ok(silent.length === 0, `these stayed silent: ${silent.join(', ')}`);
-      await checkAppendedOnce(role, outcomes.get('transaction'));
-      if (held === null) return;
-      // A lock that is still held after its TTL must have been renewed at another store.
-      await sleep(faultAtMs + ttlMs - performance.now());
-      const rival = await observer.attempt({ op: 'lock', key: key('held'), ttlMs, timeoutMs: 500 });
-      const isHeld = (await client.run({ op: 'held', handle: held })).held === true;
-      t.comment(`${name}: the lock ${isHeld ? 'moved' : 'failed'}`);
-      assert.ok(!isHeld || rival.error !== undefined, 'the client has not noticed that it lost its lock');
-      if (lease === null) return;
-      const { value } = await observer.insist({ op: 'get', key: key('leased') });
-      const isKept = (await client.run({ op: 'held', handle: lease })).held === true;
-      t.comment(`${name}: the lease ${isKept ? 'moved' : 'failed'}`);
-      assert.ok(!isKept || value === 'v', 'the client has not noticed that it lost its lease');
+    await playStoreFault(t, new Cast(t, stage, names), async () => {
+      stage.setNetwork({ proxy, isCutOff: fault === 'cutOff' });
+      if (fault === 'stopping') stopped = store.stop();
+      if (fault === 'frozen') await store.kill('SIGSTOP');
     });
   } finally {
     if (fault === 'frozen') await store.kill('SIGCONT');
     await stopped?.then(() => store.start());
   }
+}
+
+export async function playStoreFault(t: Test, cast: Cast, beginFault: () => Promise<void>): Promise<void> {
+  const opened = new Map<Role, Streams>();
+  await cast.each('opens its streams', async (role) => opened.set(role, await openStreams(role)));
+  // The waiters need a moment to join their queues.
+  await sleep(500);
+
+  const faultAtMs = performance.now();
+  await beginFault();
+  await cast.each('each stream moves or fails', async (role) => {
+    const { name, client, observer, key } = role;
+    const { outcomes, awaited, held, lease } = must(opened.get(role), 'the streams');
+    const reactions = [...outcomes].map(async ([kind, outcome]) => {
+      const response = await inTime(reactionMsMax, outcome);
+      const seconds = ((performance.now() - faultAtMs) / 1000).toFixed(1);
+      if (response !== null)
+        t.comment(`${name}: the ${kind} ${response.error === undefined ? 'moved' : 'failed'} after ${seconds} s`);
+      return response === null ? [kind] : [];
+    });
+    await observer.insist({ op: 'put', key: key('watched'), value: 'after' });
+    if (awaited !== null) await observer.insist({ op: 'unlock', handle: awaited });
+    if (role.hasRecipes) {
+      await observer.insist({ op: 'enqueue', key: key('queue'), value: 'after' });
+      await observer.insist({ op: 'lock', key: key('observed'), ttlMs: 60_000 });
+    }
+    const silent = (await Promise.all(reactions)).flat();
+    assert.ok(silent.length === 0, `these stayed silent: ${silent.join(', ')}`);
+    await checkAppendedOnce(role, outcomes.get('transaction'));
+    if (held === null) return;
+    // A lock that is still held after its TTL must have been renewed at another store.
+    await sleep(faultAtMs + ttlMs - performance.now());
+    const rival = await observer.attempt({ op: 'lock', key: key('held'), ttlMs, timeoutMs: 500 });
+    const isHeld = (await client.run({ op: 'held', handle: held })).held === true;
+    t.comment(`${name}: the lock ${isHeld ? 'moved' : 'failed'}`);
+    assert.ok(!isHeld || rival.error !== undefined, 'the client has not noticed that it lost its lock');
+    if (lease === null) return;
+    const { value } = await observer.insist({ op: 'get', key: key('leased') });
+    const isKept = (await client.run({ op: 'held', handle: lease })).held === true;
+    t.comment(`${name}: the lease ${isKept ? 'moved' : 'failed'}`);
+    assert.ok(!isKept || value === 'v', 'the client has not noticed that it lost its lease');
+  });
 }
 
 async function checkAppendedOnce({ observer, key }: Role, outcome: Promise<WorkerResponse> | undefined): Promise<void> {

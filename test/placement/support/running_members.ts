@@ -2,6 +2,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { Client, credentials } from '@grpc/grpc-js';
+import { tcpNetwork } from '../../../src/server/tcp_network.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { AddressInUseError } from '../../../src/net/transport/port/host_port.js';
@@ -40,6 +41,7 @@ export async function startMember(
   const removed = (): void => void fatal.push(new Error('removed'));
   const server = new PlacementServer({
     config,
+    network: tcpNetwork,
     logger: silentLogger,
     fatal: (error) => void fatal.push(error),
     removed,

@@ -134,6 +134,7 @@ export class ReadSnapshot {
     if (!this.#isCovered()) throw cannotOpen(failures);
     this.#registry.add(this);
     this.#renewal = core.runtime.every(readSnapshotIdleMs / 4, () => this.#renew());
+    this.#renewal.unref?.();
   }
 
   /** Releases a store that has no part in the snapshot. If that fails, its idle timeout does it. */

@@ -1,4 +1,5 @@
 import { inMicrotask } from '../../../base/microtask.js';
+import type { TimerHandle } from '../../../base/runtime.js';
 import { keyAfter, type KeySpan, toMapKey } from '../../../model/encoded_key.js';
 import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
@@ -62,6 +63,8 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   #failure: SkerryError | null = null;
   /** The pending calls of next(). */
   readonly #calls: { readonly resolve: (result: Next) => void; readonly reject: (error: Error) => void }[] = [];
+  /** Keeps the process alive while a call is pending. */
+  #keepAlive: TimerHandle | undefined;
   #isDeliveryScheduled = false;
   #reading = 0;
   /** The parts that wait to scan. The second list is reversed, because shift() copies a long array. */
@@ -242,12 +245,17 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     for (let call = this.#calls[0]; call !== undefined; call = this.#calls[0]) {
       const failure = this.#failure;
       const result = this.#isClosed ? doneResult : this.#take();
-      if (result === null) return;
+      if (result === null) {
+        this.#keepAlive ??= this.core.runtime.keepAlive?.();
+        return;
+      }
       this.#failure = null;
       this.#calls.shift();
       if (failure === null) call.resolve(result);
       else call.reject(failure);
     }
+    this.#keepAlive?.cancel();
+    this.#keepAlive = undefined;
   }
 
   #take(): Next | null {

@@ -16,12 +16,12 @@ export class TcpTransport extends StreamTransport {
   readonly #unfinished = new UnfinishedBytes(unfinishedBytesMax);
 
   /** @param tls the dialler for connections to other hosts, or null for unencrypted connections */
-  constructor(options: StreamTransportOptions, tls: TlsDialler | null = null) {
+  constructor(options: StreamTransportOptions, tls: TlsDialler | null = null, connect = dial) {
     // On the wire, a probe is an exchange that ends before its hello. Every release ignores that silently.
     super(
       options,
       (_hostId, address, kind) =>
-        new TcpStream(dial(address, tls), kind === 'probe' ? 'exchange' : kind, options.runtime),
+        new TcpStream(connect(address, tls), kind === 'probe' ? 'exchange' : kind, options.runtime),
     );
   }
 

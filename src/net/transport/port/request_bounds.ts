@@ -9,6 +9,7 @@ import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import { frameBytesMax } from '../../../base/limits.js';
 import { errorMessage } from '../../../base/thrown.js';
 import { openRequestsBytesMax, type RequestBounds, requestNumbersMax, streamedNumbersMax } from '../limits.js';
+import { DeferredRequest, isDeferred, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
 
 /**
@@ -35,10 +36,10 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
         return decode(bytes);
       } catch (error) {
         // grpc-js would report an exception as INTERNAL, which leaves the outcome of a write unknown.
-        return new UndecodableRequest(error);
+        return toUndecodable(error);
       }
     };
-    const requestDeserialize = deferredMethods.has(method)
+    const requestDeserialize = isDeferred(method)
       ? (bytes: Buffer): object => new DeferredRequest(bytes.length, () => decodeOrReject(bytes))
       : decodeOrReject;
     const responseSerialize = (response: object): Buffer => {
@@ -49,34 +50,6 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
     return [name, { ...method, requestDeserialize, responseSerialize }] as const;
   });
   return Object.fromEntries(methods);
-}
-
-const deferredMethods = new WeakSet<object>();
-
-/** Returns a copy of a streaming method whose handler receives each message as a DeferredRequest. */
-export function deferDecoding<Method extends { readonly requestStream: true }>(method: Method): Method {
-  const deferred = { ...method };
-  deferredMethods.add(deferred);
-  return deferred;
-}
-
-/** A streamed message that its handler decodes when it has the time. The usual bounds apply. */
-export class DeferredRequest<Request> {
-  readonly byteLength: number;
-  readonly #decode: () => object;
-
-  constructor(byteLength: number, decode: () => object) {
-    this.byteLength = byteLength;
-    this.#decode = decode;
-  }
-
-  /** If the message is malformed or too large, this fails the call and returns null. */
-  decode(call: { emit(event: 'error', status: StatusObject): unknown }): Request | null {
-    const request = this.#decode();
-    if (!(request instanceof UndecodableRequest)) return request as Request;
-    call.emit('error', request.status);
-    return null;
-  }
 }
 
 /** The approximate memory in bytes of each decoded request and each encoded response. */
@@ -90,18 +63,16 @@ class TooLargeError extends Error {
   }
 }
 
-/** Takes the place of a request, until limitOpenCalls() has sent its status. */
-class UndecodableRequest {
-  readonly status: StatusObject;
-
-  constructor(error: unknown) {
-    const [reason, message] =
-      error instanceof TooLargeError
-        ? ['BATCH_TOO_LARGE', error.message]
-        : ['MALFORMED', `the request is malformed, or has an integer above 2^53 - 1: ${errorMessage(error)}`];
-    const metadata = { field: 'request', reason, retryable: 'false', may_be_applied: 'false' };
-    this.status = toErrorStatus(status.INVALID_ARGUMENT, message, { reason: 'INVALID_ARGUMENT', metadata });
-  }
+/** Returns what takes the place of a request, until limitOpenCalls() has sent its status. */
+function toUndecodable(error: unknown): UndecodableRequest {
+  const [reason, message] =
+    error instanceof TooLargeError
+      ? ['BATCH_TOO_LARGE', error.message]
+      : ['MALFORMED', `the request is malformed, or has an integer above 2^53 - 1: ${errorMessage(error)}`];
+  const metadata = { field: 'request', reason, retryable: 'false', may_be_applied: 'false' };
+  return new UndecodableRequest(
+    toErrorStatus(status.INVALID_ARGUMENT, message, { reason: 'INVALID_ARGUMENT', metadata }),
+  );
 }
 
 /** Counts the fields at the top level without allocating anything for them. */

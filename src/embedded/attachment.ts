@@ -1,0 +1,234 @@
+import { closeSync, fchmodSync, fstatSync, openSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { DirectoryInUseError, type DirectoryLock, lockStoreDirectory } from '../base/locks/directory_lock.js';
+import { libraryRuntime } from '../base/node_runtime.js';
+import { realTimers } from '../base/real_time.js';
+import { type Runtime, sleep } from '../base/runtime.js';
+import { errorMessage, hasCode } from '../base/thrown.js';
+import { SkerryError } from '../client/errors.js';
+import type { Dial } from '../net/rpc/channel.js';
+import {
+  checkUser,
+  DatabaseUnusableError,
+  embeddedAddresses,
+  findPaths,
+  findSocketPath,
+  identifyDirectory,
+  prepareLayout,
+  replacedError,
+} from './layout.js';
+import { ownerPollMs, serverLockWaitMs, socketPathBytesMax, takeoverRetryMs } from './limits.js';
+import { Owner, type OwnerSettings, releaseLock } from './owner.js';
+import { SocketChannel } from './sockets/socket_channel.js';
+
+/** The connections of a client do not keep the process alive, so its timers must. */
+const runtime: Runtime = { ...libraryRuntime(), keepAlive: () => realTimers.interval(2 ** 30, () => undefined) };
+
+/** The attachments of this thread, by the real path of their directory. */
+const attachments = new Map<string, Attachment>();
+
+/** One use of an embedded database. */
+export interface EmbeddedHandle {
+  /** The options with which any client reaches the database. */
+  readonly connection: { readonly placement: string; readonly dial: Dial; readonly runtime: Runtime };
+  /** Resolves if the database fails. It then stays unusable through this handle. */
+  readonly failed: Promise<SkerryError>;
+  /** The last release stops the servers, if this thread owns them. It is idempotent. */
+  release(): Promise<void>;
+}
+
+/**
+ * Resolves once some process serves the directory, which is created if it is missing.
+ * @throws SkerryError FAILED_PRECONDITION
+ */
+export async function attach(directory: string, timeoutMs: number): Promise<EmbeddedHandle> {
+  const { attachment, handle } = await useAttachment(resolve(directory)).catch((error: unknown) => {
+    throw toSkerryError(error, resolve(directory));
+  });
+  try {
+    await attachment.waitUntilServed(timeoutMs);
+    return handle;
+  } catch (error) {
+    await handle.release();
+    throw error;
+  }
+}
+
+async function useAttachment(path: string): Promise<{ attachment: Attachment; handle: EmbeddedHandle }> {
+  if (process.platform === 'win32') {
+    const message = 'no RocksDB binding is supported on Windows: use WSL, or use connect() with a cluster';
+    throw new DatabaseUnusableError('ENGINE_UNSUPPORTED', message);
+  }
+  for (;;) {
+    prepareLayout(path);
+    const root = realpathSync(path);
+    const attachment = attachments.get(root) ?? new Attachment(root);
+    if (attachment.isUsable()) return { attachment, handle: attachment.use() };
+    await attachment.stop();
+  }
+}
+
+/**
+ * The link between this thread and a directory. All clients, the owner's too, use the sockets of the
+ * directory. Whenever a connection fails, the attachment tries to lock the directory and become the owner.
+ * The clients retry meanwhile, and the store deduplicates their writes as after any restart.
+ */
+class Attachment {
+  readonly #settings: OwnerSettings;
+  /** The open directory of the sockets. While it is open, no other directory gets its inode. */
+  readonly #descriptor: number;
+  readonly #users = new Set<(error: SkerryError) => void>();
+  #owner: Owner | null = null;
+  #failure: SkerryError | null = null;
+  #stopping: Promise<void> | null = null;
+  #nextAttemptMs = 0;
+  /** When the directories of the servers were first found locked, although that of the database was free. */
+  #serversLockedSinceMs: number | null = null;
+  #wasServed = false;
+
+  constructor(root: string) {
+    const { run } = findPaths(root);
+    const isLinux = process.platform === 'linux';
+    if (!isLinux && Buffer.byteLength(findSocketPath(run, embeddedAddresses.placement)) > socketPathBytesMax) {
+      throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${root} is too long for a socket: use a shorter path`);
+    }
+    const directoryId = identifyDirectory(run);
+    const descriptor = (this.#descriptor = openSync(run, 'r'));
+    try {
+      // A copy or a recursive chmod may have opened the sockets to other users.
+      if ((fstatSync(descriptor).mode & 0o077) !== 0) fchmodSync(descriptor, 0o700);
+    } catch (error) {
+      closeSync(descriptor);
+      throw error;
+    }
+    // The path of a socket has only about 100 bytes.
+    this.#settings = { root, directoryId, socketDirectory: isLinux ? `/proc/self/fd/${descriptor}` : run };
+    attachments.set(root, this);
+  }
+
+  /** Fails the attachment if its directory has been deleted or replaced. */
+  isUsable(): boolean {
+    const { root, directoryId } = this.#settings;
+    if (this.#stopping === null && identifyDirectory(findPaths(root).run) !== directoryId) {
+      this.#fail(replacedError(root));
+    }
+    return this.#stopping === null;
+  }
+
+  use(): EmbeddedHandle {
+    let onFailure: (error: SkerryError) => void = () => undefined;
+    const failed = new Promise<SkerryError>((resolve) => (onFailure = resolve));
+    this.#users.add(onFailure);
+    const release = async (): Promise<void> => {
+      this.#users.delete(onFailure);
+      if (this.#users.size === 0) await this.stop();
+    };
+    return { connection: { placement: embeddedAddresses.placement, dial: this.#dial, runtime }, failed, release };
+  }
+
+  /** The time limit applies only to another owner, because this thread learns if its own servers fail. */
+  async waitUntilServed(timeoutMs: number): Promise<void> {
+    const deadlineMs = runtime.nowMs() + timeoutMs;
+    const channel = this.#dial(embeddedAddresses.store);
+    try {
+      for (;;) {
+        await this.#owner?.started;
+        if (this.#failure !== null) throw this.#failure;
+        if ((await channel.connected(timeoutMs)) === null) return;
+        if (this.#owner === null && runtime.nowMs() >= deadlineMs) break;
+        await sleep(runtime, ownerPollMs);
+      }
+    } finally {
+      channel.close();
+    }
+    const { root } = this.#settings;
+    const problem = `another process has locked ${root}, but has not served it for ${timeoutMs} ms`;
+    const message = `${problem}: stop the process whose id is in ${root}/lock, or raise connectTimeoutMs`;
+    throw toSkerryError(new DatabaseUnusableError('DIRECTORY_IN_USE', message), root);
+  }
+
+  stop(): Promise<void> {
+    return (this.#stopping ??= (this.#owner?.stop(runtime) ?? Promise.resolve()).then(() => {
+      attachments.delete(this.#settings.root);
+      // The thread removes its sockets through this descriptor, so the number must not be reused before that.
+      void (this.#owner?.exited ?? Promise.resolve()).then(() => closeSync(this.#descriptor));
+    }));
+  }
+
+  readonly #dial: Dial = (address) => {
+    const findPath = (): string => {
+      if (this.#stopping !== null) throw this.#failure ?? new Error('the database was closed');
+      return findSocketPath(this.#settings.socketDirectory, address);
+    };
+    return new SocketChannel({ findPath, onUnreachable: () => this.#tryToOwn() }, runtime);
+  };
+
+  #tryToOwn(): void {
+    if (this.#owner !== null || runtime.nowMs() < this.#nextAttemptMs) return;
+    let lock: DirectoryLock | null = null;
+    try {
+      if (!this.isUsable()) return;
+      lock = this.#lock();
+      this.#nextAttemptMs = runtime.nowMs() + takeoverRetryMs;
+      if (lock === null) return;
+      checkUser(this.#settings.root);
+      rmSync(findPaths(this.#settings.root).served, { force: true });
+      this.#owner = new Owner(this.#settings, lock, (error) => this.#ownerFailed(error));
+    } catch (error) {
+      if (lock !== null) releaseLock(lock);
+      this.#fail(error);
+    }
+  }
+
+  /** Returns null if another process has the lock. @throws DatabaseUnusableError if that is `skerry serve` */
+  #lock(): DirectoryLock | null {
+    const { root } = this.#settings;
+    try {
+      return lockStoreDirectory(root);
+    } catch (error) {
+      if (!(error instanceof DirectoryInUseError)) throw error;
+    }
+    const address = readServedAddress(root);
+    // A new owner needs a moment to remove the file of a server that was killed, so one look is not enough.
+    if (address !== null && this.#wasServed) {
+      const remedy = `call connect({ placement: ['${address}'] }) instead of open()`;
+      throw new DatabaseUnusableError('DIRECTORY_SERVED', `skerry serve is running in ${root}: ${remedy}`);
+    }
+    this.#wasServed = address !== null;
+    return null;
+  }
+
+  #ownerFailed(error: DatabaseUnusableError): void {
+    const nowMs = runtime.nowMs();
+    const mayRetry =
+      error.reason === 'DIRECTORY_IN_USE' && nowMs - (this.#serversLockedSinceMs ??= nowMs) < serverLockWaitMs;
+    if (mayRetry) void this.#owner?.exited.then(() => (this.#owner = null));
+    else this.#fail(error);
+  }
+
+  #fail(error: unknown): void {
+    if (this.#stopping !== null) return;
+    const failure = (this.#failure = toSkerryError(error, this.#settings.root));
+    for (const onFailure of this.#users) onFailure(failure);
+    void this.stop();
+  }
+}
+
+function readServedAddress(root: string): string | null {
+  try {
+    return readFileSync(findPaths(root).served, 'utf8').trim();
+  } catch (error) {
+    if (hasCode(error, 'ENOENT')) return null;
+    throw error;
+  }
+}
+
+function toSkerryError(cause: unknown, root: string): SkerryError {
+  const remedy = 'use a directory on a local disk that this user can write to';
+  const { reason, message } =
+    cause instanceof DatabaseUnusableError
+      ? cause
+      : { reason: 'DIRECTORY_UNUSABLE', message: `cannot open ${root} (${errorMessage(cause)}): ${remedy}` };
+  const retryable = reason === 'DIRECTORY_IN_USE';
+  return new SkerryError('FAILED_PRECONDITION', message, { cause, retryable, details: { reason } });
+}

@@ -1,0 +1,113 @@
+/** The thread in which the owner of a directory runs its servers. owner.ts starts it. */
+import { parentPort, workerData } from 'node:worker_threads';
+import type { PlacementMember } from '../../placement/group/placement_member.js';
+import { placementConfigSchema } from '../../placement/placement_config.js';
+import { storeConfigSchema } from '../../store/store_config.js';
+import { readStoreIdentity } from '../../store/store_directory.js';
+import { must } from '../base/assert.js';
+import { DirectoryInUseError } from '../base/locks/directory_lock.js';
+import { silentLogger } from '../base/logger.js';
+import { libraryRuntime } from '../base/node_runtime.js';
+import { errorMessage, hasCode } from '../base/thrown.js';
+import { PlacementService } from '../gen/skerry/v1/placement.js';
+import { EngineError } from '../storage/engine.js';
+import { createIdleRuntime } from './idle_runtime.js';
+import { DatabaseUnusableError, embeddedAddresses, findPaths, identifyDirectory, replacedError } from './layout.js';
+import { directoryCheckMs, storeSizes } from './limits.js';
+import type { ThreadReport, OwnerSettings } from './owner.js';
+import { ServerPair } from './server_pair.js';
+import { createSocketNetwork } from './sockets/socket_network.js';
+
+const port = must(parentPort, 'the thread has a parent');
+const { root, socketDirectory, directoryId } = workerData as OwnerSettings;
+const paths = findPaths(root);
+let isServing = false;
+
+/** Ends this thread at once, so that nothing more is acknowledged. The application keeps running. */
+function fail(error: unknown): never {
+  const { reason, message } = classify(error);
+  const stack = error instanceof Error ? (error.stack ?? '') : '';
+  port.postMessage({ kind: 'failed', reason, message, stack } satisfies ThreadReport);
+  process.exit(1);
+}
+
+function classify(error: unknown): DatabaseUnusableError {
+  if (error instanceof DatabaseUnusableError) return error;
+  if (hasCode(error, 'ENOENT') && identifyDirectory(paths.run) !== directoryId) return replacedError(root);
+  const message = errorMessage(error);
+  const code = error instanceof EngineError ? error.code : null;
+  if (isServing) {
+    const remedy = 'remove the cause, and open it again';
+    return new DatabaseUnusableError('DATABASE_FAILED', `the database in ${root} has stopped (${message}): ${remedy}`);
+  }
+  if (error instanceof DirectoryInUseError || code === 'locked') {
+    const remedy = 'if a server of a cluster runs there, use connect() instead of open()';
+    return new DatabaseUnusableError('DIRECTORY_IN_USE', `${message}; ${remedy}`);
+  }
+  if (code !== 'unsupported') return new DatabaseUnusableError('DIRECTORY_UNUSABLE', `cannot open ${root}: ${message}`);
+  const remedy = 'open() never uses the development engine. On this system, use connect() with a cluster.';
+  return new DatabaseUnusableError('ENGINE_UNSUPPORTED', `${message} ${remedy}`);
+}
+
+/** Rejects a directory whose cluster has other servers, which may have newer data. */
+function checkAlone(member: PlacementMember): void {
+  const ownId = readStoreIdentity(paths.store)?.directoryId;
+  const stores = member.state.stores.withoutTombstones();
+  const members = member.members().filter(({ memberId }) => memberId !== member.options.memberId);
+  if (members.length === 0 && stores.every((store) => store.directoryId === ownId)) return;
+  if (members.length === 0 && stores.length === 1 && ownId === undefined) {
+    throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `the data in ${paths.store} is missing: restore a backup`);
+  }
+  const addresses = member.state.members.all().map(({ address }) => `'${address}'`);
+  const remedy = `run \`skerry serve ${root}\`, and call connect({ placement: [${addresses.join(', ')}] })`;
+  throw new DatabaseUnusableError('JOINED_CLUSTER', `${root} has joined a cluster: ${remedy} instead of open()`);
+}
+
+function createServers(): ServerPair {
+  const runtime = createIdleRuntime(libraryRuntime());
+  // The servers write by path, so they would damage a new database that has taken this one's place.
+  runtime.every(directoryCheckMs, () => {
+    if (identifyDirectory(paths.run) !== directoryId) fail(replacedError(root));
+  });
+  const onRequest = (path: string): void => {
+    if (path !== PlacementService.storeSession.path) runtime.wake();
+  };
+  // A sole voter confirms reads by itself. With leases, it would wait for an election timeout at every start.
+  const raft = { leases: false };
+  return new ServerPair({
+    root,
+    runtime,
+    network: createSocketNetwork(socketDirectory, { runtime, onRequest }),
+    isEmbedded: true,
+    logger: silentLogger,
+    fatal: fail,
+    removed: () => fail(new Error('its placement member was removed')),
+    checkState: checkAlone,
+    placement: placementConfigSchema.parse({
+      dataDir: paths.placement,
+      memberId: 1,
+      members: [`1=${embeddedAddresses.placement}`],
+      raft,
+    }),
+    store: storeConfigSchema.parse({
+      dataDir: paths.store,
+      address: embeddedAddresses.store,
+      placement: [embeddedAddresses.placement],
+      diskReserveBytes: storeSizes.diskReserveBytes,
+      raft: { ...raft, segmentBytes: storeSizes.logSegmentBytes, cacheBytes: storeSizes.logCacheBytes },
+      engine: { cacheBytes: storeSizes.blockCacheBytes, valueCacheBytes: storeSizes.valueCacheBytes },
+    }),
+  });
+}
+
+// These handlers belong to this thread, and do not affect the application.
+process.on('uncaughtException', fail);
+process.on('unhandledRejection', fail);
+const servers = createServers();
+await servers.start().catch(async (error: unknown) => {
+  await servers.close();
+  fail(error);
+});
+isServing = true;
+port.postMessage({ kind: 'ready' } satisfies ThreadReport);
+port.once('message', () => void servers.close().then(() => process.exit(0)));

@@ -1,0 +1,82 @@
+import { Worker } from 'node:worker_threads';
+import type { DirectoryLock } from '../base/locks/directory_lock.js';
+import { type Runtime, within } from '../base/runtime.js';
+import { DatabaseUnusableError, type UnusableReason } from './layout.js';
+import { closeMsMax } from './limits.js';
+
+export interface OwnerSettings {
+  readonly root: string;
+  readonly socketDirectory: string;
+  /** The result of identifyDirectory() for the directory of the sockets. */
+  readonly directoryId: string;
+}
+
+export type ThreadReport =
+  | { readonly kind: 'ready' }
+  | { readonly kind: 'failed'; readonly reason: UnusableReason; readonly message: string; readonly stack: string };
+
+/**
+ * Runs the servers of a locked directory in their own thread. The thread keeps their exceptions from the
+ * application, and keeps the application's fake timers and long computations from them. It keeps the process
+ * alive only while it starts and stops.
+ */
+export class Owner {
+  /** Resolves once the servers are serving or have failed. */
+  readonly started: Promise<void>;
+  /** Resolves once the thread has exited and the lock is released. */
+  readonly exited: Promise<void>;
+  readonly #worker: Worker;
+  #isStopping = false;
+
+  /** Takes over the lock. `onFailure` is called at most once. */
+  constructor(settings: OwnerSettings, lock: DirectoryLock, onFailure: (error: DatabaseUnusableError) => void) {
+    // The application's flags, such as --input-type or a loader, may be invalid for this thread.
+    const options = { workerData: settings, name: 'skerry-embedded', execArgv: [] };
+    const worker = (this.#worker = new Worker(new URL('./embedded_thread.js', import.meta.url), options));
+    let hasFailed = false;
+    let endStart = (): void => undefined;
+    this.started = new Promise((resolve) => (endStart = resolve));
+    const fail = (reason: UnusableReason, message: string, stack = ''): void => {
+      if (hasFailed) return;
+      hasFailed = true;
+      const error = new DatabaseUnusableError(reason, message);
+      if (stack !== '') error.stack = stack;
+      onFailure(error);
+      endStart();
+    };
+    const failUnexpectedly = (cause: string, stack?: string): void =>
+      fail('DATABASE_FAILED', `the database in ${settings.root} has stopped (${cause}): open it again`, stack);
+    worker.on('message', (report: ThreadReport) => {
+      if (report.kind === 'failed') fail(report.reason, report.message, report.stack);
+      else if (!this.#isStopping) worker.unref();
+      endStart();
+    });
+    worker.on('error', (error: Error) => failUnexpectedly(error.message, error.stack));
+    this.exited = new Promise((resolve) => {
+      worker.once('exit', () => {
+        releaseLock(lock);
+        if (!this.#isStopping) failUnexpectedly('its thread has exited');
+        endStart();
+        resolve();
+      });
+    });
+  }
+
+  /** Stops the servers in order. Every acknowledged write is durable even if that fails. */
+  async stop(runtime: Runtime): Promise<void> {
+    this.#isStopping = true;
+    this.#worker.postMessage('stop');
+    if ((await within(runtime, closeMsMax, this.exited)) !== null) return;
+    this.#worker.unref();
+    void this.#worker.terminate();
+  }
+}
+
+/** Releases the lock of a directory whose disk may have failed. */
+export function releaseLock(lock: DirectoryLock): void {
+  try {
+    lock.release();
+  } catch {
+    // Only the pid file remains, and the next owner replaces it.
+  }
+}

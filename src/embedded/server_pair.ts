@@ -1,0 +1,68 @@
+import { randomInt } from 'node:crypto';
+import type { PlacementConfig } from '../../placement/placement_config.js';
+import { PlacementServer, type PlacementServerOptions } from '../../placement/placement_server.js';
+import type { StoreConfig } from '../../store/store_config.js';
+import { readStoreIdentity } from '../../store/store_directory.js';
+import { StoreServer } from '../../store/store_server.js';
+import { must } from '../base/assert.js';
+import { DatabaseUnusableError, isDatabase } from './layout.js';
+
+export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'isSeed' | 'newTransportId'> {
+  readonly root: string;
+  readonly placement: PlacementConfig;
+  /** The store gets the address of placement once that is bound. */
+  readonly store: StoreConfig;
+}
+
+/** The placement member and the store of one directory. The caller holds the lock of that directory. */
+export class ServerPair {
+  readonly placement: PlacementServer;
+  readonly #options: ServerPairOptions;
+  #store: StoreServer | null = null;
+  #isClosed = false;
+
+  /** @throws ConfigError */
+  constructor(options: ServerPairOptions) {
+    this.#options = options;
+    // Many such clusters begin with the same member list, from which the id would otherwise be derived.
+    const newTransportId = randomInt(1, 2 ** 48);
+    const logger = options.logger.child({ server: 'placement' });
+    this.placement = new PlacementServer({
+      ...options,
+      logger,
+      config: options.placement,
+      isSeed: true,
+      newTransportId,
+    });
+  }
+
+  /** It is available after start(). */
+  get store(): StoreServer {
+    return must(this.#store, 'the started store');
+  }
+
+  /** If it fails, call close(). @throws DatabaseUnusableError, and the errors of both servers */
+  async start(): Promise<void> {
+    const options = this.#options;
+    const { root, store } = options;
+    if (!isDatabase(root) && (readStoreIdentity(store.dataDir)?.storeId ?? 0) !== 0) {
+      const remedy = 'restore a backup, or see skerry recover placement';
+      throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${options.placement.dataDir} is missing: ${remedy}`);
+    }
+    await this.placement.start();
+    if (this.#isClosed) return;
+    const config = { ...store, placement: [this.placement.address] };
+    this.#store = new StoreServer({ ...options, logger: options.logger.child({ server: 'store' }), config });
+    await this.#store.start();
+  }
+
+  isDiskStalled(): boolean {
+    return this.#store?.isDiskStalled() === true;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#store?.close();
+    await this.placement.close();
+  }
+}

@@ -1,0 +1,21 @@
+import { readdirSync, statSync, truncateSync } from 'node:fs';
+import { join } from 'node:path';
+import { hasCode } from '../../base/thrown.js';
+import { walName } from './wal_sync.js';
+
+/**
+ * Frees the space that RocksDB has reserved beyond the end of its WAL files. It reserves more than a whole
+ * write buffer at the first write to each file, and neither binding can turn that off. Only the thread that
+ * writes to the database may call this, because a concurrent write would be cut off.
+ */
+export function releaseWalSpace(directory: string): void {
+  for (const name of readdirSync(directory).filter((one) => walName.test(one))) {
+    const path = join(directory, name);
+    try {
+      truncateSync(path, statSync(path).size);
+    } catch (error) {
+      // RocksDB deletes flushed WAL files in the background.
+      if (!hasCode(error, 'ENOENT')) throw error;
+    }
+  }
+}

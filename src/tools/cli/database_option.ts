@@ -1,0 +1,31 @@
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import type { EmbeddedHandle } from '../../embedded/attachment.js';
+import { isDatabase } from '../../embedded/layout.js';
+import { openTimeoutMsDefault } from '../../embedded/limits.js';
+import type { CommonOptions } from './command_context.js';
+import { CommandError, exitCodes } from './command_errors.js';
+
+/** These commands use no connection, and `serve` needs the directory for itself. */
+const standaloneCommands = ['serve', 'playground', 'cert'];
+
+/**
+ * Attaches to the embedded database that `--database` names, as open() does, and gives its connection to the
+ * commands. Returns null if the command uses a cluster. A flag takes precedence over a variable.
+ */
+export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle, 'release'> | null> {
+  const { database = '', placement = '' } = root.opts<CommonOptions>();
+  if (database === '' || standaloneCommands.includes(root.args[0] ?? '')) return null;
+  const isFlag = (name: string): boolean => root.getOptionValueSource(name) === 'cli';
+  if (placement !== '' && isFlag('placement') === isFlag('database')) {
+    throw new CommandError(exitCodes.usage, 'specify either --placement or --database, or one of their variables');
+  }
+  if (isFlag('placement') && placement !== '') return null;
+  if (!isDatabase(database)) {
+    throw new CommandError(exitCodes.notFound, `${resolve(database)} is not an embedded database: check --database`);
+  }
+  const { attach } = await import('../../embedded/attachment.js');
+  const handle = await attach(database, openTimeoutMsDefault);
+  root.setOptionValue('embedded', handle.connection);
+  return handle;
+}
