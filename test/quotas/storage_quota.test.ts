@@ -5,6 +5,7 @@ import { placementRegistry } from '../../placement/placement_metrics.js';
 import { collect } from '../compat/support/command.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
+import { furtherTest } from '../support/rounds.js';
 
 const quotaBytes = 100_000;
 const value = 'x'.repeat(1_000);
@@ -86,7 +87,7 @@ t.test('every write that does not add data works at the quota', async (t) => {
   t.ok(outcomes.every(({ status }, i) => status === (i % 2 === 0 ? 'fulfilled' : 'rejected')));
 });
 
-t.test('consumers drain a queue at the quota, even if it spans shards', async (t) => {
+furtherTest(t, 'consumers drain a queue at the quota, even if it spans shards', async (t) => {
   const { kv, run, fill, admin, clock, cluster } = await clusterWithQuota(t, 1, []);
   const queue = kv.queue<number>('jobs');
   await run(Promise.all(Array.from({ length: 20 }, (_, i) => queue.enqueue(i))));
@@ -114,7 +115,7 @@ t.test('consumers drain a queue at the quota, even if it spans shards', async (t
   t.strictSame([await run(queue.count()), await run(queue.deadLetters.count())], [0, 1]);
 });
 
-t.test('the quota holds across a placement failover and a store restart, until it is raised', async (t) => {
+furtherTest(t, 'the quota holds across a placement failover and a store restart, until it is raised', async (t) => {
   const { kv, run, fill, admin, clock, cluster } = await clusterWithQuota(t, 3);
   await fill('a', 60);
   await fill('z', 60);

@@ -90,7 +90,7 @@ t.test('an inspection knows the lineage files, and shows that a directory was re
   t.match((await inspect()).refusal, /has seen this server in a state that the directory lacks/);
 });
 
-t.test('an old copy of a placement member is refused, also by a follower', async (t) => {
+furtherTest(t, 'an old copy of a placement member is refused, also by a follower', async (t) => {
   const { cluster, member, write, untilRefused } = await start(t, 3);
   const [restored] = cluster.placements.filter((one) => one.member?.leading === null);
   const old = must(restored, 'a follower').copyStorage();
@@ -101,24 +101,28 @@ t.test('an old copy of a placement member is refused, also by a follower', async
   t.equal(restored?.state, 'down');
 });
 
-t.test('an old copy that an administrator accepts has its replica replaced, and the name applies once', async (t) => {
-  const { clock, follower, replica, write, untilRefused } = await start(t);
-  const old = follower.copyStorage();
-  await write();
-  const { replicaId, applied } = must(replica(), 'a replica');
-  const { index } = applied;
-  restore(follower, old);
-  await untilRefused(follower);
-  follower.acceptRestore = 'monday';
-  follower.boot();
-  await clock.advance(20_000);
-  t.ok((replica()?.applied.index ?? 0) >= index, 'it has the acknowledged write');
-  t.not(replica()?.replicaId, replicaId);
-  const later = follower.copyStorage();
-  await write();
-  restore(follower, later);
-  await untilRefused(follower);
-});
+furtherTest(
+  t,
+  'an old copy that an administrator accepts has its replica replaced, and the name applies once',
+  async (t) => {
+    const { clock, follower, replica, write, untilRefused } = await start(t);
+    const old = follower.copyStorage();
+    await write();
+    const { replicaId, applied } = must(replica(), 'a replica');
+    const { index } = applied;
+    restore(follower, old);
+    await untilRefused(follower);
+    follower.acceptRestore = 'monday';
+    follower.boot();
+    await clock.advance(20_000);
+    t.ok((replica()?.applied.index ?? 0) >= index, 'it has the acknowledged write');
+    t.not(replica()?.replicaId, replicaId);
+    const later = follower.copyStorage();
+    await write();
+    restore(follower, later);
+    await untilRefused(follower);
+  },
+);
 
 furtherTest(t, 'all machines can be restored from snapshots of different times', async (t) => {
   const { clock, cluster, client, write, untilHealthy } = await start(t, 3);
@@ -153,7 +157,7 @@ t.test('a restored placement member does not allocate the sessions that newer st
   t.equal(await writeAsNewClient('after'), 'after');
 });
 
-t.test('a follower is kept after a power cut, and after more crashes than its lineage has runs', async (t) => {
+furtherTest(t, 'a follower is kept after a power cut, and after more crashes than its lineage has runs', async (t) => {
   const { clock, follower, replica, write, untilHealthy } = await start(t);
   await write();
   const { replicaId, applied } = must(replica(), 'a replica');

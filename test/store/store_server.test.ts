@@ -221,7 +221,7 @@ function batch(client: Client, key: Buffer): Promise<ReturnType<typeof decodeBat
   });
 }
 
-t.test('a directory in use, an address in use and a rejection by placement give distinct errors', async (t) => {
+furtherTest(t, 'a directory in use, an address in use and a rejection by placement give distinct errors', async (t) => {
   const placement = new PlacementStub();
   await placement.start();
   t.teardown(() => placement.close());

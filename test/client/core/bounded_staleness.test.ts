@@ -5,7 +5,7 @@ import type { StoreMachine } from '../../../src/testing/machines/store_machine.j
 import { cacheOf } from '../../../src/storage/cached_engine.js';
 import { assertRejects } from '../../support/assertions.js';
 import { countersOf, testInZones, timed, type ZonedWorld } from '../support/zoned_world.js';
-import { variants } from '../../support/rounds.js';
+import { hasAllRounds, variants } from '../../support/rounds.js';
 
 const second = { maxStaleness: 1_000 };
 const twoShards = { splitKeys: ['m'] };
@@ -90,27 +90,29 @@ testInZones(t, 'a read fails if no replica can prove the bound', async (t, zones
   t.equal(countersOf(near).boundedReads, 1);
 });
 
-testInZones(t, 'steady reads never wait for the leader, and let an idle shard hibernate', async (t, zones) => {
-  const { world, near, writer, reader } = zones;
-  const options = { maxStaleness: 5_000 };
-  const isHibernating = (): boolean =>
-    world.cluster.running().every(({ store }) => store.multi.stats().hibernating > 0);
-  await writer.set('key', 'value');
-  await reader.get('key', options);
-  let hibernated = 0;
-  for (let i = 0; i < 200; i++) {
-    await world.pass(100);
+if (hasAllRounds) {
+  testInZones(t, 'steady reads never wait for the leader, and let an idle shard hibernate', async (t, zones) => {
+    const { world, near, writer, reader } = zones;
+    const options = { maxStaleness: 5_000 };
+    const isHibernating = (): boolean =>
+      world.cluster.running().every(({ store }) => store.multi.stats().hibernating > 0);
+    await writer.set('key', 'value');
     await reader.get('key', options);
-    if (isHibernating()) hibernated++;
-  }
-  t.equal(countersOf(near).boundedReads, 200);
-  t.ok(hibernated > 100, `it hibernated during ${hibernated} of 200 reads`);
-  await world.pass(2_000);
-  const rounds = readRounds(near);
-  await world.pass(30_000);
-  t.ok(isHibernating());
-  t.equal(readRounds(near), rounds, 'nothing is renewed without a read');
-});
+    let hibernated = 0;
+    for (let i = 0; i < 200; i++) {
+      await world.pass(100);
+      await reader.get('key', options);
+      if (isHibernating()) hibernated++;
+    }
+    t.equal(countersOf(near).boundedReads, 200);
+    t.ok(hibernated > 100, `it hibernated during ${hibernated} of 200 reads`);
+    await world.pass(2_000);
+    const rounds = readRounds(near);
+    await world.pass(30_000);
+    t.ok(isHibernating());
+    t.equal(readRounds(near), rounds, 'nothing is renewed without a read');
+  });
+}
 
 testInZones(t, '200 callers on one key share their requests to the leader', async (t, zones) => {
   const { world, near, writer, reader } = zones;

@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { SimWorld } from '../support/sim_world.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /* A leader that is cut off from the other servers, but not from the client, holds the writes it accepts. */
 
@@ -67,7 +68,7 @@ t.test('a client learns of a new leader directly after the election', async (t) 
   t.ok(clock.nowMs - electedMs < 35, `the write completed ${clock.nowMs - electedMs} ms after the election`);
 });
 
-t.test('a client with a busy event loop resumes its backlog as quickly as an idle one', async (t) => {
+furtherTest(t, 'a client with a busy event loop resumes its backlog as quickly as an idle one', async (t) => {
   const { world, clock, client, runtime } = await loseLeader(t, 'kill');
   const times: number[] = [];
   const calls = Array.from({ length: 1_500 }, () => client.get('key').then(() => times.push(clock.nowMs)));

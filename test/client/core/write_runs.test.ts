@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import type { SkerryClient } from '../../../src/client/index.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /* Concurrent writes of one client to one key, with real stores on virtual time. */
 
@@ -22,7 +23,7 @@ async function start(t: Test): Promise<{ world: SimWorld; client: SkerryClient; 
   return { world, client, shardId: must(world.shardIds()[0], 'a shard') };
 }
 
-await t.test('10,000 concurrent sets are all applied, in order, in few Raft entries', async (t) => {
+await furtherTest(t, '10,000 concurrent sets are all applied, in order, in few Raft entries', async (t) => {
   const { world, client, shardId } = await start(t);
   const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
   const before = { index: machine.applied.index, writes: machine.writeCount };

@@ -7,7 +7,7 @@ import type { LogRecord, RaftLog } from '../../../src/consensus/log/raft_log.js'
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
-import { rounds } from '../../support/rounds.js';
+import { furtherTest, rounds } from '../../support/rounds.js';
 
 const segmentBytes = 4096;
 const segmentsMax = reserveSegments + 6;
@@ -139,7 +139,7 @@ t.test('a few groups that pin old segments are relocated even if nearly all of t
   await log.close();
 });
 
-t.test('garbage collection of a segment full of tiny entries yields to the event loop', async (t) => {
+furtherTest(t, 'garbage collection of a segment full of tiny entries yields to the event loop', async (t) => {
   const disk = new MemoryDisk();
   const options = { segmentBytes: 2 << 20, logBytesMax: 1 << 20 };
   const log = await openLog(disk, options);

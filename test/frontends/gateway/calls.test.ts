@@ -140,7 +140,7 @@ for (const isIdempotent of [false, true]) {
   });
 }
 
-t.test('concurrent attempts with one idempotency key are applied once, and get one response', async (t) => {
+furtherTest(t, 'concurrent attempts with one idempotency key are applied once, and get one response', async (t) => {
   const attempts = Array.from({ length: 200 }, (_, at) =>
     (at % 2 === 0 ? first : second).increment('count', { idempotencyKey: `call-${Math.floor(at / 4)}` }),
   );

@@ -2,6 +2,7 @@ import { Cluster } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import t from 'tap';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const names = Array.from({ length: 50 }, (_, at) => `key-${at}`);
 
@@ -15,7 +16,7 @@ t.test('ioredis routes slots to stores, as with Redis Cluster', async (t) => {
   t.strictSame(nodes.sort(), [...ports].sort());
 });
 
-t.test('node-redis routes slots to stores over RESP3', async (t) => {
+furtherTest(t, 'node-redis routes slots to stores over RESP3', async (t) => {
   const { ports } = await redisFor(t, { redirects: true }, 3);
   const url = `redis://127.0.0.1:${ports[0]}`;
   const cluster = createCluster({ rootNodes: [{ url }], RESP: 3 });

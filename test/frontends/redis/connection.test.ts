@@ -26,6 +26,7 @@ import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const names = (count: number): string[] => Array.from({ length: count }, (_, at) => `name-${at}`);
 
@@ -140,7 +141,7 @@ t.test('a request of many empty arguments counts as large', (t) => {
   t.end();
 });
 
-t.test('rejects an oversized transaction and keeps the connection open', async (t) => {
+furtherTest(t, 'rejects an oversized transaction and keeps the connection open', async (t) => {
   const { ports } = await redisFor(t);
   const client = new WireClient(ports[0] ?? 0);
   t.teardown(() => client.close());
@@ -154,7 +155,7 @@ t.test('rejects an oversized transaction and keeps the connection open', async (
   t.equal(await client.call('EXISTS', 'a'), ':0');
 });
 
-t.test('limits the blocking keys, watched keys and subscriptions of a connection', async (t) => {
+furtherTest(t, 'limits the blocking keys, watched keys and subscriptions of a connection', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
   await assertRejects(t, redis.blpop(...names(awaitedKeysMax + 1), 0), {

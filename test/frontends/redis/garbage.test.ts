@@ -16,6 +16,7 @@ import type { TestCluster } from '../../../src/testing/index.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
+import { furtherTest } from '../../support/rounds.js';
 
 /** Connects to the keyspace that holds the Redis data. */
 async function clientOf(t: Test, cluster: TestCluster): Promise<KeyspaceClient> {
@@ -56,7 +57,7 @@ t.test('removes the elements of keys that are deleted, expired or overwritten by
   t.strictSame(await redis.zrange('{same}stays', 0, -1), ['one']);
 });
 
-t.test('the sweep tells the collections of different databases apart', async (t) => {
+furtherTest(t, 'the sweep tells the collections of different databases apart', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   const client = await clientOf(t, cluster);
@@ -72,7 +73,8 @@ t.test('the sweep tells the collections of different databases apart', async (t)
   t.strictSame((await redis.smembers('set')).sort(), ['a', 'b']);
 });
 
-t.test(
+furtherTest(
+  t,
   'writes the elements of a large collection ahead of its key, and removes them if the commit fails',
   async (t) => {
     const { cluster, connect } = await redisFor(t);

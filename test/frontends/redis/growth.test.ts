@@ -9,6 +9,7 @@ import { Keys } from '../../../src/frontends/redis/data/keys.js';
 import { RowTransaction } from '../../../src/frontends/redis/data/row_transaction.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { MemoryRows } from './memory_rows.js';
+import { variants } from '../../support/rounds.js';
 
 const runtime = nodeRuntime();
 const options = { discard: () => undefined, clusterVersion: supportedVersions.max };
@@ -24,7 +25,7 @@ async function runAll(tx: RowTransaction, lines: readonly CommandLine[]): Promis
   return replies;
 }
 
-for (const [familyName, { fill, cases }] of Object.entries(growthFamilies)) {
+for (const [familyName, { fill, cases }] of variants(Object.entries(growthFamilies))) {
   t.test(`the rows that ${familyName} commands read and write do not grow with the collection`, async (t) => {
     const calls = 40;
     const costsAt = async (size: number): Promise<MemoryRows['counts'][]> => {

@@ -91,7 +91,7 @@ t.test('HRANDFIELD returns random fields and repeats them only for a negative co
   t.ok(Array.isArray(repeated) && repeated.length === 1_000 && new Set(repeated).size < 500);
 });
 
-t.test('sets thousands of fields at once, and limits the length of a field name', async (t) => {
+furtherTest(t, 'sets thousands of fields at once, and limits the length of a field name', async (t) => {
   const fields = Array.from({ length: rowsInPlaceMax + 200 }, (_, at) => [`f${at}`, 'x']);
   await redis.hset('h', 'old', 'x');
   t.equal(await redis.hset('h', ...fields.flat()), fields.length);

@@ -216,7 +216,7 @@ t.test('a copy has the index as the earlier commands of its transaction left it'
   t.equal((await inspect('to')).height, 1);
 });
 
-t.test('a script that fails leaves the index unchanged', async (t) => {
+furtherTest(t, 'a script that fails leaves the index unchanged', async (t) => {
   await redis.zadd('kept', ...members.slice(0, 500).flatMap((name, at) => [at, name]));
   const script = `redis.call('zpopmin', KEYS[1], 200) redis.call('zrank', KEYS[1], 'm00400') error('no')`;
   const replies = await redis.multi().zrem('kept', 'm00001').eval(script, 1, 'kept').zrank('kept', 'm00400').exec();

@@ -57,7 +57,7 @@ t.test('blocked consumers on two stores receive each entry once, and every group
   t.strictSame(await pendingIds('s'), range(6));
 });
 
-t.test('a blocked consumer wakes when its group is rewound, and fails when the group is gone', async (t) => {
+furtherTest(t, 'a blocked consumer wakes when its group is rewound, and fails when the group is gone', async (t) => {
   const noGroup = /^NOGROUP No such key 's' or consumer group 'g' in XREADGROUP/;
   const changes: [command: string, outcome: RegExp][] = [
     ['XGROUP SETID s g 0', /^1-0$/],

@@ -15,6 +15,7 @@ import { waitElsewhere } from '../../../src/frontends/redis/waiters.js';
 import { assertMatch, assertRejects, assertThrows } from '../../support/assertions.js';
 import { blocked, queuesFor, redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
+import { furtherTest } from '../../support/rounds.js';
 
 function commandOf(line: string): { readonly command: RedisCommand; readonly args: Request } {
   const [name = '', ...words] = line.split(' ');
@@ -200,7 +201,7 @@ t.test('on shutdown, an attempt in progress gets its element and all other clien
   t.equal(waiters.count, 0);
 });
 
-t.test('a stream entry wakes few of the 200 consumers of a group, and a rewind serves all', async (t) => {
+furtherTest(t, 'a stream entry wakes few of the 200 consumers of a group, and a rewind serves all', async (t) => {
   const { queues, waiters } = await queuesFor(t);
   const run = (line: string): Promise<Reply> => {
     const { command, args } = commandOf(line);

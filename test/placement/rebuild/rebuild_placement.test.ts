@@ -61,7 +61,7 @@ function meta({ cluster, clock, runtime, dial }: WholeCluster): Promise<MetaClie
   return clock.resolve(MetaClient.connect({ placement: cluster.environment.placementSeeds(), runtime, dial }));
 }
 
-t.test('stores that contact a new, empty cluster keep serving, and it is rebuilt from them', async (t) => {
+furtherTest(t, 'stores that contact a new, empty cluster keep serving, and it is rebuilt from them', async (t) => {
   const world = await startWholeCluster(t, { stores: 3, placements: 1 });
   const { cluster, clock, admin, member, store } = world;
   await admin((a) => a.createKeyspace('dropped', { wait: true }));

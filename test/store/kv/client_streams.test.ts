@@ -22,6 +22,7 @@ import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { streamReplyBytesMax } from '../../../store/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import { dialRaw, frame, RawStream } from '../../net/transport/support/raw.js';
+import { furtherTest } from '../../support/rounds.js';
 
 interface Owner {
   teardown(fn: () => unknown): unknown;
@@ -119,7 +120,7 @@ t.test('a malformed frame closes only its own connection, with the reason', asyn
   t.strictSame(await nextIds(good), [2]);
 });
 
-t.test('the store stops reading from a client until it reads its responses', async (t) => {
+furtherTest(t, 'the store stops reading from a client until it reads its responses', async (t) => {
   const port = await Port.open(t, { ...nodeRuntime(), every: tickedBy([]) });
   port.answerBytes = 1024 * 1024;
   const stream = port.dial(t);

@@ -195,7 +195,7 @@ t.test('a store that restarts during a check is never reported as inconsistent',
   await world.close();
 });
 
-t.test('checksums respect the rate limit', async (t) => {
+furtherTest(t, 'checksums respect the rate limit', async (t) => {
   const world = await oneShard();
   const value = 'x'.repeat(64 * 1024);
   for (let i = 0; i < 32; i++) await write(world, `k${i}`, value);
@@ -209,7 +209,7 @@ t.test('checksums respect the rate limit', async (t) => {
   await world.close();
 });
 
-t.test('a store reports a failure for checksums above its concurrency limit', async (t) => {
+furtherTest(t, 'a store reports a failure for checksums above its concurrency limit', async (t) => {
   const world = await oneShard();
   const value = 'x'.repeat(64 * 1024);
   for (let i = 0; i < 16; i++) await write(world, `k${i}`, value);

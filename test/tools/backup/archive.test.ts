@@ -24,6 +24,7 @@ import {
   plainRestore,
   readAllManifests,
 } from './support/backup_rig.js';
+import { furtherTest } from '../../support/rounds.js';
 
 const hourMs = 3_600_000;
 const iso = (timeMs: number): string => new Date(timeMs).toISOString();
@@ -149,25 +150,29 @@ t.test('an idle keyspace adds no files, verify finds corruption, and pruning fol
   t.strictSame(await restore('latest'), await listEntries(raw));
 });
 
-t.test('pruning keeps the last backup of an archived keyspace, even after the keyspace is dropped', async (t) => {
-  const { saved, raw, target, restore, startWriter } = await setUp(t);
-  await raw.set('a', 'in the backup');
-  const writer = await startWriter();
-  await raw.set('b', 'in the archive');
-  await writer.catchUp(raw.history);
-  await saved.admin.createKeyspace('other', { replicas: 1, wait: true });
-  const backUpOther = async (): Promise<number> =>
-    (await createBackup(saved, target, { ...fullBackup, keyspaces: ['other'], keep: 1 })).removed.length;
-  t.strictSame([await backUpOther(), await backUpOther()], [0, 1]);
-  t.strictSame(await restore('latest'), await listEntries(raw));
-  const entries = await listEntries(raw);
-  await saved.admin.dropKeyspace('default');
-  await createBackup(saved, target, { ...fullBackup, keep: 1 });
-  t.equal((await readAllManifests(target)).length, 2);
-  t.strictSame(await restore('latest'), entries);
-});
+furtherTest(
+  t,
+  'pruning keeps the last backup of an archived keyspace, even after the keyspace is dropped',
+  async (t) => {
+    const { saved, raw, target, restore, startWriter } = await setUp(t);
+    await raw.set('a', 'in the backup');
+    const writer = await startWriter();
+    await raw.set('b', 'in the archive');
+    await writer.catchUp(raw.history);
+    await saved.admin.createKeyspace('other', { replicas: 1, wait: true });
+    const backUpOther = async (): Promise<number> =>
+      (await createBackup(saved, target, { ...fullBackup, keyspaces: ['other'], keep: 1 })).removed.length;
+    t.strictSame([await backUpOther(), await backUpOther()], [0, 1]);
+    t.strictSame(await restore('latest'), await listEntries(raw));
+    const entries = await listEntries(raw);
+    await saved.admin.dropKeyspace('default');
+    await createBackup(saved, target, { ...fullBackup, keep: 1 });
+    t.equal((await readAllManifests(target)).length, 2);
+    t.strictSame(await restore('latest'), entries);
+  },
+);
 
-t.test('the archiver survives failures and restarts without a gap, and archives last writes', async (t) => {
+furtherTest(t, 'the archiver survives failures and restarts without a gap, and archives last writes', async (t) => {
   const { cluster, raw, target, restore, startArchiver, countPeriods } = await setUp(t);
   let failures = 0;
   const put: BackupTarget['put'] = (name, content) =>
@@ -194,7 +199,7 @@ t.test('the archiver survives failures and restarts without a gap, and archives 
   t.equal(await countPeriods(), 1);
 });
 
-t.test('after a gap in the change log the archiver starts from a new backup', async (t) => {
+furtherTest(t, 'after a gap in the change log the archiver starts from a new backup', async (t) => {
   const { cluster, raw, target, restore, startArchiver, countPeriods } = await setUp(t);
   const archiver = startArchiver();
   await archiver.caughtUp();
@@ -237,7 +242,7 @@ t.test('a continuous backup needs a keyspace with history', async (t) => {
   await assertRejects(t, startArchiver({ keyspaces: ['typo'] }).running, { code: 'NOT_FOUND' });
 });
 
-t.test('a keyspace that is dropped and restored under its name is archived again', async (t) => {
+furtherTest(t, 'a keyspace that is dropped and restored under its name is archived again', async (t) => {
   const { cluster, saved, raw, target, id, restore, startArchiver } = await setUp(t);
   await raw.set('a', 'before');
   const archiver = startArchiver();

@@ -124,7 +124,7 @@ furtherTest(t, 'a copy hides the standby, and continues where it was interrupted
   await mirror.stop();
 });
 
-t.test('a write whose response is lost is neither skipped nor repeated over later ones', async (t) => {
+furtherTest(t, 'a write whose response is lost is neither skipped nor repeated over later ones', async (t) => {
   const pair = await Pair.create(t, sites);
   await pair.sync();
   const { raw } = await pair.connect(source);
@@ -197,25 +197,29 @@ furtherTest(t, 'an idle source shows no lag, and a stopped mirror does', async (
 });
 
 // https://github.com/etcd-io/etcd/issues/7356
-t.test('a standby at its quota keeps whole transactions, and catches up when the quota is lifted', async (t) => {
-  const pair = await Pair.create(t, sites);
-  const { raw } = await pair.connect(source);
-  await raw.set('large', 'x'.repeat(5_000));
-  await pair.sync();
-  const before = await pair.entries(standby);
-  await standby.saved.admin.setKeyspaceLimits(pair.name, { storageBytes: 1_000 });
-  await pair.advance(5_000);
-  await raw.write({ mutations: [{ type: 'set', key: 'large', value: 'y'.repeat(4_000) }, ...sets('z', 2)] });
+furtherTest(
+  t,
+  'a standby at its quota keeps whole transactions, and catches up when the quota is lifted',
+  async (t) => {
+    const pair = await Pair.create(t, sites);
+    const { raw } = await pair.connect(source);
+    await raw.set('large', 'x'.repeat(5_000));
+    await pair.sync();
+    const before = await pair.entries(standby);
+    await standby.saved.admin.setKeyspaceLimits(pair.name, { storageBytes: 1_000 });
+    await pair.advance(5_000);
+    await raw.write({ mutations: [{ type: 'set', key: 'large', value: 'y'.repeat(4_000) }, ...sets('z', 2)] });
 
-  const mirror = pair.start();
-  await logged(mirror, /will continue: .*quota/);
-  await mirror.stop();
-  await assertRejects(t, switchOver(pair.options()), { code: 'QUOTA_EXCEEDED' });
-  await t.resolves(raw.set('later', 'v'), 'the failed switchover has not frozen the source');
-  t.strictSame(await pair.entries(standby), before);
+    const mirror = pair.start();
+    await logged(mirror, /will continue: .*quota/);
+    await mirror.stop();
+    await assertRejects(t, switchOver(pair.options()), { code: 'QUOTA_EXCEEDED' });
+    await t.resolves(raw.set('later', 'v'), 'the failed switchover has not frozen the source');
+    t.strictSame(await pair.entries(standby), before);
 
-  await standby.saved.admin.setKeyspaceLimits(pair.name, { storageBytes: 0 });
-  await pair.advance(takeoverMs);
-  await pair.sync();
-  t.strictSame(await pair.entries(standby), await pair.entries(source));
-});
+    await standby.saved.admin.setKeyspaceLimits(pair.name, { storageBytes: 0 });
+    await pair.advance(takeoverMs);
+    await pair.sync();
+    t.strictSame(await pair.entries(standby), await pair.entries(source));
+  },
+);

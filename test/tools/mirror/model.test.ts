@@ -4,6 +4,7 @@ import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { assertRejects } from '../../support/assertions.js';
 import { MirrorModel, type Step } from './support/mirror_model.js';
 import type { Tamper } from './support/mirror_rig.js';
+import { furtherTest } from '../../support/rounds.js';
 
 async function startModel(t: Test, seed: number, plant?: Tamper): Promise<MirrorModel> {
   const model = await MirrorModel.start(seed, plant);
@@ -24,7 +25,7 @@ const rollback: Step[] = [
   ['wait', 6_000],
 ];
 
-t.test('the model finds a standby that reports only the lag of its own hop', async (t) => {
+furtherTest(t, 'the model finds a standby that reports only the lag of its own hop', async (t) => {
   const hideRole: Tamper = ({ mirror }) => {
     const inspect = mirror.inspect.bind(mirror);
     mirror.inspect = async (...args) => ({ ...(await inspect(...args)), record: undefined });
@@ -32,7 +33,7 @@ t.test('the model finds a standby that reports only the lag of its own hop', asy
   await assertRejects(t, (await startModel(t, 1, hideRole)).run(...staleChain), /false claim "lag of a chain"/);
 });
 
-t.test('the model finds a mirror that does not notice a rollback', async (t) => {
+furtherTest(t, 'the model finds a mirror that does not notice a rollback', async (t) => {
   const hideRestarts: Tamper = ({ mirror }) => void Object.defineProperty(mirror, 'connectionsOpened', { value: 1 });
   await assertRejects(
     t,
@@ -41,15 +42,19 @@ t.test('the model finds a mirror that does not notice a rollback', async (t) => 
   );
 });
 
-t.test('a chain reports the lag behind the writable keyspace, and a split brain is no switchover', async (t) => {
-  const model = await startModel(t, 1);
-  await model.run(...staleChain, ['mirror', 0, 1], settle, settle);
-  const last = must(model.sites[2], 'a site');
-  const { record, timeMs } = await model.clock.resolve(last.state());
-  t.ok(timeMs - (record?.completeAtMs ?? 0) < 4_000, 'it catches up once the whole chain runs');
-  await model.run(['force', 0], ['switch', 1, 0]);
-  t.equal(model.checked.get('both accept writes'), 1);
-});
+furtherTest(
+  t,
+  'a chain reports the lag behind the writable keyspace, and a split brain is no switchover',
+  async (t) => {
+    const model = await startModel(t, 1);
+    await model.run(...staleChain, ['mirror', 0, 1], settle, settle);
+    const last = must(model.sites[2], 'a site');
+    const { record, timeMs } = await model.clock.resolve(last.state());
+    t.ok(timeMs - (record?.completeAtMs ?? 0) < 4_000, 'it catches up once the whole chain runs');
+    await model.run(['force', 0], ['switch', 1, 0]);
+    t.equal(model.checked.get('both accept writes'), 1);
+  },
+);
 
 t.test('a mirror stops at a rollback of its source, and a switchover leaves the source writable', async (t) => {
   const model = await startModel(t, 1);

@@ -10,6 +10,7 @@ import { assertMatch } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { cursorNow, dayMs, describe, logRows, mergeFirstTwo, split, take, until, withAdmin } from './support.js';
+import { hasAllRounds } from '../../../support/rounds.js';
 
 const expired = { code: 'FAILED_PRECONDITION', details: { reason: 'CURSOR_EXPIRED' } };
 
@@ -94,47 +95,49 @@ await world.test(t, 'idle shards hibernate with history on, also under a waiting
   await feed.return?.();
 });
 
-await world.test(
-  t,
-  'a Raft snapshot carries the log through splits and merges, and checksums cover it',
-  async (t, kv) => {
-    const after = await kv.raw.history.closeRevision();
-    // The right half of the split inherits a log with a long run of other keys.
-    await kv.raw.batchWrite(Array.from({ length: 9_000 }, (_, i) => ({ type: 'set', key: `a/${i}`, value: '' })));
-    await kv.set('g', 1);
-    await split(world, 'f');
-    await kv.set('g', 2);
-    await world.pass(500);
-    const shardId = must(world.shardIds()[1], 'a shard');
-    const follower = must(
-      world.cluster.stores.find((one) => one !== world.leaderOf(shardId)),
-      'a follower',
-    );
-    const { storeId } = follower;
-    await withAdmin(world, async (admin) => {
-      // A replica that is quarantined is rebuilt from a Raft snapshot.
-      const { replicas } = must(follower.store, 'a store');
-      const { replicaId } = must(replicas.machine(shardId), 'a replica');
-      const batch = replicas.engine.newBatch();
-      const own = streamRange(kv.raw.keyspaceId, { shardId, after: 0, upTo: 2 ** 52 });
-      batch.deleteRange(own.start, own.end);
-      await replicas.engine.write(batch);
-      t.not((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT, 'a missing log row is detected');
-      replicas.reportCorruption(shardId, replicaId);
-      const isRebuilt = (): boolean =>
-        replicas.machine(shardId)?.phase === 'normal' && replicas.machine(shardId)?.replicaId !== replicaId;
-      await until(world, () => isRebuilt() && world.cluster.convergenceProblem() === null, 120_000);
-      t.equal((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT);
-      await admin.transferLeader({ shardId, storeId, wait: true });
-      const feed = kv.changes({ prefix: 'g' }, { after: revisionText(after) });
-      t.strictSame((await take(feed, 2)).changes.map(describe), ['g=1', 'g=2']);
-      await feed.return?.();
-      await mergeFirstTwo(world);
-      t.equal((await admin.verifyShard(must(world.shardIds()[0], 'a shard'))).outcome, VerifyOutcome.CONSISTENT);
-    });
-    t.equal((await readLog(kv, after)).length, 9_002);
-  },
-);
+if (hasAllRounds) {
+  await world.test(
+    t,
+    'a Raft snapshot carries the log through splits and merges, and checksums cover it',
+    async (t, kv) => {
+      const after = await kv.raw.history.closeRevision();
+      // The right half of the split inherits a log with a long run of other keys.
+      await kv.raw.batchWrite(Array.from({ length: 9_000 }, (_, i) => ({ type: 'set', key: `a/${i}`, value: '' })));
+      await kv.set('g', 1);
+      await split(world, 'f');
+      await kv.set('g', 2);
+      await world.pass(500);
+      const shardId = must(world.shardIds()[1], 'a shard');
+      const follower = must(
+        world.cluster.stores.find((one) => one !== world.leaderOf(shardId)),
+        'a follower',
+      );
+      const { storeId } = follower;
+      await withAdmin(world, async (admin) => {
+        // A replica that is quarantined is rebuilt from a Raft snapshot.
+        const { replicas } = must(follower.store, 'a store');
+        const { replicaId } = must(replicas.machine(shardId), 'a replica');
+        const batch = replicas.engine.newBatch();
+        const own = streamRange(kv.raw.keyspaceId, { shardId, after: 0, upTo: 2 ** 52 });
+        batch.deleteRange(own.start, own.end);
+        await replicas.engine.write(batch);
+        t.not((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT, 'a missing log row is detected');
+        replicas.reportCorruption(shardId, replicaId);
+        const isRebuilt = (): boolean =>
+          replicas.machine(shardId)?.phase === 'normal' && replicas.machine(shardId)?.replicaId !== replicaId;
+        await until(world, () => isRebuilt() && world.cluster.convergenceProblem() === null, 120_000);
+        t.equal((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT);
+        await admin.transferLeader({ shardId, storeId, wait: true });
+        const feed = kv.changes({ prefix: 'g' }, { after: revisionText(after) });
+        t.strictSame((await take(feed, 2)).changes.map(describe), ['g=1', 'g=2']);
+        await feed.return?.();
+        await mergeFirstTwo(world);
+        t.equal((await admin.verifyShard(must(world.shardIds()[0], 'a shard'))).outcome, VerifyOutcome.CONSISTENT);
+      });
+      t.equal((await readLog(kv, after)).length, 9_002);
+    },
+  );
+}
 
 await world.test(t, 'the log of a dropped keyspace is deleted, and its feeds end', async (t, kv) => {
   const feed = kv.changes({});

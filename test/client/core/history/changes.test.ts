@@ -98,30 +98,32 @@ await world.test(t, 'transactions come whole and in revision order, however larg
   t.strictSame(sizes, [2, 600, 1]);
 });
 
-await world.test(t, 'a feed that is interrupted during its snapshot continues without a gap', async (t, kv) => {
-  const rows = kv.at('row').typed<number>({ tag: 16, encode: (n) => Buffer.from(`${n}`), decode: Number });
-  await Promise.all(Array.from({ length: 2_500 }, (_, i) => rows.set([i], 0)));
-  const copy = new Map<Key[number], number>();
-  let cursor: string | undefined;
-  let rounds = 0;
-  while (copy.get(-1) === undefined) {
-    for await (const batch of rows.changes({}, { after: cursor, snapshot: true, transactions: true })) {
-      for (const change of batch.changes) {
-        const id = change.type === 'deleteRange' ? t.fail('no range was deleted') : must(change.key[0], 'a part');
-        if (change.type !== 'set') copy.delete(id);
-        else if (change.entry.value < (copy.get(id) ?? 0)) t.fail('a key went back');
-        else copy.set(id, change.entry.value);
+if (hasAllRounds) {
+  await world.test(t, 'a feed that is interrupted during its snapshot continues without a gap', async (t, kv) => {
+    const rows = kv.at('row').typed<number>({ tag: 16, encode: (n) => Buffer.from(`${n}`), decode: Number });
+    await Promise.all(Array.from({ length: 2_500 }, (_, i) => rows.set([i], 0)));
+    const copy = new Map<Key[number], number>();
+    let cursor: string | undefined;
+    let rounds = 0;
+    while (copy.get(-1) === undefined) {
+      for await (const batch of rows.changes({}, { after: cursor, snapshot: true, transactions: true })) {
+        for (const change of batch.changes) {
+          const id = change.type === 'deleteRange' ? t.fail('no range was deleted') : must(change.key[0], 'a part');
+          if (change.type !== 'set') copy.delete(id);
+          else if (change.entry.value < (copy.get(id) ?? 0)) t.fail('a key went back');
+          else copy.set(id, change.entry.value);
+        }
+        ({ cursor } = batch);
+        break;
       }
-      ({ cursor } = batch);
-      break;
+      if (++rounds > 4) await rows.create([-1], 0);
+      else await Promise.all([rows.set([0], rounds), rows.set([2_499], rounds), rows.delete([rounds * 500])]);
     }
-    if (++rounds > 4) await rows.create([-1], 0);
-    else await Promise.all([rows.set([0], rounds), rows.set([2_499], rounds), rows.delete([rounds * 500])]);
-  }
-  const stored = new Map<Key[number], number>();
-  for await (const { key, value } of rows.list({})) stored.set(must(key[0], 'a part'), value);
-  t.strictSame([copy.size, [...stored].every(([id, value]) => copy.get(id) === value)], [stored.size, true]);
-});
+    const stored = new Map<Key[number], number>();
+    for await (const { key, value } of rows.list({})) stored.set(must(key[0], 'a part'), value);
+    t.strictSame([copy.size, [...stored].every(([id, value]) => copy.get(id) === value)], [stored.size, true]);
+  });
+}
 
 if (hasAllRounds) {
   await world.test(t, 'a consumer that stops reading makes the stores send only a bounded amount', async (t, kv) => {

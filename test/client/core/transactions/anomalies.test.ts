@@ -1,6 +1,7 @@
 import t from 'tap';
 import { assertRejects } from '../../../support/assertions.js';
 import { collect, once, times, twoClients } from './support.js';
+import { furtherTest } from '../../../support/rounds.js';
 
 /* One test for each isolation anomaly. The keys 'a…' and 'x…' are in different shards. */
 
@@ -119,7 +120,7 @@ t.test('phantom: an insert into a listed range is not missed', async (t) => {
   t.equal((await kv.get('z')).value, 35);
 });
 
-t.test('phantom: concurrent inserts that count an empty range respect its limit', async (t) => {
+furtherTest(t, 'phantom: concurrent inserts that count an empty range respect its limit', async (t) => {
   const admitted = await times(40, (at) =>
     (at % 2 === 0 ? kv : other).transaction(async (tx) => {
       if ((await tx.count({ start: 'b', end: 'w' })) >= 5) return false;

@@ -85,14 +85,16 @@ function sentOperations(client: Kv<number>): number {
   return Object.values(client.raw.stats().stores).reduce((sum, { operations }) => sum + operations, 0);
 }
 
-test('a transaction that has waited for a key does not repeat its counts while it holds the key', async (t) => {
-  await using client = await newClient();
-  const before = sentOperations(client);
-  await times(100, (buyer) => placeOrder(client, buyer));
-  t.equal((await kv.get('a')).value, 100);
-  // The first attempt gets and counts. The second locks the range, validates it, commits and releases it.
-  t.equal(Math.round((sentOperations(client) - before) / 100), 6, 'operations per transaction');
-});
+if (hasAllRounds) {
+  test('a transaction that has waited for a key does not repeat its counts while it holds the key', async (t) => {
+    await using client = await newClient();
+    const before = sentOperations(client);
+    await times(100, (buyer) => placeOrder(client, buyer));
+    t.equal((await kv.get('a')).value, 100);
+    // The first attempt gets and counts. The second locks the range, validates it, commits and releases it.
+    t.equal(Math.round((sentOperations(client) - before) / 100), 6, 'operations per transaction');
+  });
+}
 
 for (const clientCount of variants([1, 3])) {
   test(`counts that change while ${clientCount} clients wait are read again, with few extra attempts`, async (t) => {
@@ -222,14 +224,16 @@ test('a waiting transaction ends at its deadline, on its signal and when the cli
   assertMatch(t, await running, { code: 'CLIENT_CLOSED' });
 });
 
-test('contended updates survive the loss of each store', async (t) => {
-  let done = 0;
-  const updates = times(200, async (at) => {
-    await (at % 2 === 0 ? kv : other).update('a', (old) => (old ?? 0) + 1, { timeoutMs: 60_000 });
-    if (++done % 50 !== 0) return;
-    world.cluster.stores[done / 50 - 2]?.boot();
-    world.cluster.stores[done / 50 - 1]?.kill();
+if (hasAllRounds) {
+  test('contended updates survive the loss of each store', async (t) => {
+    let done = 0;
+    const updates = times(200, async (at) => {
+      await (at % 2 === 0 ? kv : other).update('a', (old) => (old ?? 0) + 1, { timeoutMs: 60_000 });
+      if (++done % 50 !== 0) return;
+      world.cluster.stores[done / 50 - 2]?.boot();
+      world.cluster.stores[done / 50 - 1]?.kill();
+    });
+    await updates;
+    t.equal((await kv.get('a')).value, 200);
   });
-  await updates;
-  t.equal((await kv.get('a')).value, 200);
-});
+}

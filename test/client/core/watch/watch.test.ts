@@ -300,7 +300,7 @@ t.test('ending a watch frees it on the client and on the stores', async (t) => {
   client.close();
 });
 
-t.test('a watch whose range is unreachable fails after its timeout', async (t) => {
+furtherTest(t, 'a watch whose range is unreachable fails after its timeout', async (t) => {
   const world = await SimWorld.start({ shards: 1 });
   const client = await world.connect();
   const longTimeout = new Consumer(client.watch('a'));
@@ -331,7 +331,7 @@ t.test('a watch ends when its keyspace is dropped', async (t) => {
   client.close();
 });
 
-t.test('a watch of many keys opens them over several turns, and reads none after its end', async (t) => {
+furtherTest(t, 'a watch of many keys opens them over several turns, and reads none after its end', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
   const client = await world.connect();
   const keys = Array.from({ length: 2 * watchOpensPerTurnMax + 1 }, (_, at) => `key ${at}`);
