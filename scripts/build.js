@@ -22,6 +22,7 @@ const settings = [
   'package.json',
   'scripts/compiled_files.js',
   'scripts/bundle.js',
+  'scripts/bundle_aws_sdk.js',
 ];
 
 function hashOf(files) {

@@ -1,9 +1,10 @@
 // Joins the compiled modules of the servers, the `skerry` command and `skerry/embedded` into a few files in
 // dist/programs. Node.js spends more time on finding and linking 500 modules than on running them.
-// Dependencies stay separate packages, and the library (`import 'skerry'`) is not bundled.
+// Dependencies stay separate packages, except the AWS SDK. The library (`import 'skerry'`) is not bundled.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { build } from 'esbuild';
+import { bundleAwsSdk } from './bundle_aws_sdk.js';
 import { filesIn, programsFolder } from './compiled_files.js';
 
 const programs = {
@@ -34,7 +35,7 @@ const { outputFiles } = await build({
 // Unchanged files are left alone, because a running cluster may be loading them.
 const stale = new Set(filesIn([programsFolder]).map((file) => resolve(file)));
 mkdirSync(programsFolder, { recursive: true });
-for (const { path, contents } of outputFiles) {
+for (const { path, contents } of [...outputFiles, ...(await bundleAwsSdk(programsFolder))]) {
   if (!stale.delete(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);
 }
 for (const file of stale) rmSync(file);

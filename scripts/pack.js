@@ -132,7 +132,7 @@ function makeServers(directory) {
     exports,
     bin,
     // The package has the source of the accelerator, and no binary. The script never fails.
-    scripts: { postinstall: 'node scripts/build_accelerator.js' },
+    scripts: { postinstall: whole.scripts.postinstall },
     dependencies,
     // Each production binding installs only on some platforms and versions of Node.js.
     optionalDependencies: bindings,

@@ -16,7 +16,7 @@ const isClone = (await projects.run(packageRoot, 'sh', ['-c', 'git rev-parse HEA
 const skip = isClone ? await projects.skip() : 'this is not a git clone, or git is not installed';
 
 /** The development dependencies that scripts/build.js needs. */
-const buildTools = ['@types/node', '@typescript/native', 'esbuild'];
+const buildTools = ['@aws-sdk/client-s3', '@smithy/core', '@types/node', '@typescript/native', 'esbuild'];
 
 /**
  * npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file.
@@ -40,13 +40,28 @@ t.test('an install from a git URL runs the playground and the examples of the RE
     await projects.succeeds(t, repository, 'git', [...settings.flatMap((one) => ['-c', one]), ...args]);
   }
 
-  const directory = await projects.createWith(t, 'app', ['npm', 'install', `git+${pathToFileURL(repository).href}`]);
+  const directory = await projects.createWith(t, 'app', [
+    'npm',
+    'install',
+    '--allow-git=root',
+    `git+${pathToFileURL(repository).href}`,
+  ]);
   t.strictSame(readdirSync(join(directory, 'node_modules/skerry/dist')).sort(), [
+    'native',
     'placement',
     'programs',
     'src',
     'store',
   ]);
+  const addon = 'dist/native/accelerator.node';
+  const isAccelerated = existsSync(join(directory, 'node_modules/skerry', addon));
+  t.equal(isAccelerated, existsSync(join(packageRoot, addon)), 'it has the accelerator where a clone has it');
   t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
-  await checkExamples(t, projects, directory, ['npx', '--no-install']);
+  t.notOk(existsSync(join(directory, 'node_modules/@aws-sdk')));
+  const loadS3 = `const { loadS3 } = await import('./node_modules/skerry/dist/src/tools/backup/s3_client.js');
+    const { client } = await loadS3({ endpoint: 'http://127.0.0.1:1', region: 'north' });
+    console.log(await client.config.region());`;
+  const printed = await projects.succeeds(t, directory, process.execPath, ['--input-type=module', '--eval', loadS3]);
+  t.equal(printed, 'north\n', 'the bundled AWS SDK needs no other package');
+  await checkExamples(t, projects, directory, ['npx', '--no']);
 });

@@ -1,7 +1,10 @@
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import type * as S3 from '@aws-sdk/client-s3';
 import { libraryRuntime } from '../../base/node_runtime.js';
+import { packageRoot } from '../../base/package_root.js';
 import type { Runtime } from '../../base/runtime.js';
+import type * as S3 from './aws_sdk.js';
 import { s3AttemptsDefault, s3ConnectTimeoutMs, s3IdleTimeoutMs } from './limits.js';
 
 /** The settings that environment variables give explicitly. The AWS SDK looks up all others. */
@@ -26,7 +29,7 @@ export interface LoadedS3 {
 export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
   // The notice concerns future versions of the SDK, which users of Skerry do not choose.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
-  const [sdk, { loadConfig }] = await Promise.all([import('@aws-sdk/client-s3'), import('@smithy/core/config')]);
+  const sdk = createRequire(import.meta.url)(join(packageRoot, 'dist/programs/aws_sdk.cjs')) as typeof S3;
   const { credentials, profile } = settings;
   const fromProfile = profile === undefined ? {} : { profile };
   const readProfile = async (name: string): Promise<string | undefined> => {
@@ -37,7 +40,7 @@ export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
         all?.[`services.${section['services'] ?? ''}`]?.[`s3.${name}`] ?? section[`s3.${name}`] ?? section[name],
       default: '',
     };
-    const value = await loadConfig(selectors, fromProfile)();
+    const value = await sdk.loadConfig(selectors, fromProfile)();
     return value === '' ? undefined : value;
   };
   const endpoint = settings.endpoint ?? (await readProfile('endpoint_url'));

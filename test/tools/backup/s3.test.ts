@@ -136,9 +136,10 @@ t.test('errors name the cause and contain no credentials', async (t) => {
 t.test('the command loads the AWS SDK only when it uses S3', async (t) => {
   const program = `await import('./dist/src/tools/cli/commands/backup_command.js');
     const { cache } = (await import('node:module')).createRequire(process.cwd() + '/');
-    const isLoaded = () => Object.keys(cache).some((path) => path.includes('@aws-sdk'));
+    const isLoaded = () => Object.keys(cache).some((path) => /@aws-sdk|aws_sdk/.test(path));
     const before = isLoaded();
-    await import('@aws-sdk/client-s3');
+    const { loadS3 } = await import('./dist/src/tools/backup/s3_client.js');
+    await loadS3({ endpoint: 'http://127.0.0.1:1', region: 'us-east-1', addressingStyle: 'path', attempts: '1' });
     console.log(before, isLoaded());`;
   t.equal(execFileSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }), 'false true\n');
 });
