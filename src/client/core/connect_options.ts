@@ -99,6 +99,8 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
     options.listedShards === Infinity
       ? Infinity
       : count(options.listedShards, 'listedShards', limits.listedShardsMax, 2 ** 32 - 1);
+  const cachedRoutes =
+    options.cachedRoutes === Infinity ? Infinity : count(options.cachedRoutes, 'cachedRoutes', limits.cachedRoutesMax);
   const checked = checkedOptions(options);
   return {
     ...checked,
@@ -110,7 +112,7 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
       waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
       waitingOps,
       shedLoad: options.shedLoad ?? waitingOps === Infinity,
-      cachedRoutes: Math.max(listedShards, count(options.cachedRoutes, 'cachedRoutes', limits.cachedRoutesMax)),
+      cachedRoutes: Math.max(listedShards, cachedRoutes),
     },
     listedShards,
     dialStore: createStoreDial(options, checked.runtime),

@@ -95,6 +95,12 @@ test('a transaction locks a range with more shards than the cache holds', async 
   t.strictSame([runs, (await kv.get('a')).value], [2, 5]);
 });
 
+test('cachedRoutes: Infinity keeps every route that was used', async (t) => {
+  const client = await open({ cachedRoutes: Infinity });
+  await client.count();
+  t.equal(client.shards().length, world.shardIds().length);
+});
+
 test('a keyspace that grows past the threshold stops pushing routes', async (t) => {
   const client = await open({ listedShards: world.shardIds().length });
   t.strictSame([client.isOnDemand, client.shards().length], [false, world.shardIds().length]);

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { WriteOperation } from '../../../src/client/core/router/operation.js';
-import { finalError } from '../../../src/client/core/router/operation_errors.js';
+import { deadlineError, finalError } from '../../../src/client/core/router/operation_errors.js';
 import type { Error as ErrorReply } from '../../../src/gen/skerry/v1/error.js';
 
 const invalid = (reason: string): ErrorReply => ({
@@ -20,3 +20,10 @@ t.test(
     t.equal(codeAfter('REVISION_TOO_LATE'), 'UNDETERMINED');
   },
 );
+
+t.test('a timeout while placement is unavailable names no store', async (t) => {
+  const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: 0, bytes: 0, reject: () => undefined };
+  const write = new WriteOperation(init, [], [], () => undefined);
+  write.lastFailure = { kind: 'placementUnavailable', storeId: 0, message: 'no member responded' };
+  t.match(deadlineError(write).message, '(last: placementUnavailable, no member responded)');
+});

@@ -66,7 +66,8 @@ export function noSessionError(operation: Operation): SkerryError {
 }
 
 function describeLastFailure({ lastFailure: failure }: Operation): string {
-  return failure === null ? '' : ` (last, store ${failure.storeId}: ${failure.kind}, ${failure.message})`;
+  if (failure === null) return '';
+  return ` (last${failure.storeId === 0 ? '' : `, store ${failure.storeId}`}: ${failure.kind}, ${failure.message})`;
 }
 
 export function deadlineError(operation: Operation): SkerryError {
