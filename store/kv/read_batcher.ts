@@ -230,11 +230,11 @@ function seesLocks({ call }: ShardRead): boolean {
 /** Returns the error if the shard cannot serve a read, or null. */
 function findRejection({ call: { machine, op }, engineKeys }: ShardRead): TypedError | null {
   const obstacle = machine.findReadObstacle();
-  // Some history operations read no entries, and a mirror needs them during its copy.
-  const isExempt = obstacle === 'incomplete' && op.kind === OpKind.history;
-  if (obstacle !== null && !isExempt) return unreadableError(machine, obstacle);
+  if (obstacle !== null && obstacle !== 'incomplete') return unreadableError(machine, obstacle);
   const outside = engineKeys.find((key) => !machine.shardKeys.contains(key));
-  return outside === undefined ? null : keyNotInShard(machine.shard, machine.shardKeys.userKey(outside));
+  if (outside !== undefined) return keyNotInShard(machine.shard, machine.shardKeys.userKey(outside));
+  // Some history operations read no entries, and a mirror needs them during its copy.
+  return obstacle === null || op.kind === OpKind.history ? null : unreadableError(machine, obstacle);
 }
 
 function readError({ machine, group }: KvCall, { reason, leaderId }: ReadFailure): TypedError {
