@@ -97,7 +97,7 @@ export const nightlyParts = {
   },
   random: {
     subject: 'the other randomized tests, with new seeds',
-    files: [],
+    files: ['storage/harper_histories.'],
     reruns: [
       'cluster/network_partitions.',
       'consensus/host/chaos.',
@@ -105,6 +105,7 @@ export const nightlyParts = {
       'raft/random_group.',
       'frontends/redis/extremes.',
       'frontends/redis/rank_index.',
+      'storage/rocksdb_metamorphic.',
       'tools/mirror/random_commands.',
     ],
     env: (seed) => ({
