@@ -62,10 +62,6 @@ export const readerStartsMax = 2;
 export const readerScansMax = 16;
 /** The maximum number of keys in one job. A read that arrives when all threads are busy waits for one job. */
 export const readerJobKeysMax = 8;
-/** The shared memory for the keys and then the values of one job. A larger job is sent as a message. */
-export const readerMailboxBytes = 64 * 1024;
-/** The gets after which a reader runs its event loop. Until then it may retain a full mailbox for each. */
-export const readerGetsPerYield = 64;
 /** A reader thread exits after it has been idle for between once and twice this time. */
 export const readerIdleMs = 60_000;
 /** The young generation of a reader thread's heap, in MiB. A job allocates little, and keeps nothing. */

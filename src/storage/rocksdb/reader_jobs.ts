@@ -19,7 +19,7 @@ export const fromKeyName = (name: KeyName): Buffer => Buffer.from(name, 'latin1'
 export type PageFormat =
   { readonly kind: 'rows' | 'size' } | ({ readonly kind: 'encoded' } & Pick<EncodedScan, 'userKeyAt'>);
 
-export interface GetJob {
+interface GetJob {
   readonly kind: 'get';
   readonly keys: readonly KeyName[];
   readonly bytesMax: number;
@@ -56,7 +56,7 @@ export function runJob(db: DatabaseReader, job: ReaderJob): ReaderResult {
   return { ...formatPage({ rows, more }, options, job.format), scan };
 }
 
-export function toGetResult(values: readonly (Buffer | null | undefined)[]): ReaderResult {
+function toGetResult(values: readonly (Buffer | null | undefined)[]): ReaderResult {
   return values.includes(null) ? { isTooLarge: true } : { packed: packBuffers(values) };
 }
 

@@ -1,20 +1,14 @@
-import { setImmediate } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../base/assert.js';
 import { hasCode, toError } from '../../base/thrown.js';
 import { readerIdleMs, readerScansMax, readerStartsMax, readerThreadsMax, readerYoungHeapMb } from '../limits.js';
 import type { BindingName } from './load_binding.js';
 import { type ReaderJob, type ReaderResult, runJob } from './reader_jobs.js';
-import { Mailbox, type MailboxMemory } from './reader_mailbox.js';
 import { DatabaseError, type DatabaseHandle, type DatabaseReader } from './rocksdb_binding.js';
 
-interface PoolSettings {
+export interface ReaderSettings {
   readonly binding: BindingName;
   readonly handle: DatabaseHandle;
-}
-
-export interface ReaderSettings extends PoolSettings {
-  readonly mailbox: MailboxMemory;
 }
 
 /** A reader's first message is empty and says that it is ready. Each later one is the result of a job. */
@@ -32,7 +26,6 @@ export type TaskSource = () => ReaderTask | null;
 
 interface Reader {
   readonly worker: Worker;
-  readonly mailbox: Mailbox;
   task: ReaderTask | null;
   idleSinceMs: number;
 }
@@ -43,14 +36,11 @@ interface Reader {
  * while tasks are waiting, and exit when they have been idle for readerIdleMs.
  */
 export class ReaderPool {
-  readonly #settings: PoolSettings;
+  readonly #settings: ReaderSettings;
   readonly #db: DatabaseReader;
   readonly #startThread: typeof startThread;
   /** All threads that have not exited. */
   readonly #readers = new Set<Reader>();
-  /** Counts the responses in all mailboxes, so that one wait covers them. */
-  readonly #responses = new Int32Array(new SharedArrayBuffer(4));
-  #isAwaitingResponses = false;
   /** The most recently used reader is last and is used first, so that surplus ones stay idle. */
   readonly #idle: Reader[] = [];
   /** A source goes to the back after each task, so that a read of many keys does not delay small ones. */
@@ -65,7 +55,7 @@ export class ReaderPool {
   #isClosed = false;
 
   /** `db` serves the tasks that are waiting when no thread can start. */
-  constructor(settings: PoolSettings, db: DatabaseReader, start = startThread) {
+  constructor(settings: ReaderSettings, db: DatabaseReader, start = startThread) {
     this.#db = db;
     this.#startThread = start;
     this.#settings = settings;
@@ -104,7 +94,6 @@ export class ReaderPool {
       this.#readyCount++;
       this.#idleTimer ??= setInterval(() => this.#retireIdle(), readerIdleMs).unref();
       this.#idle.push(reader);
-      if (!this.#isAwaitingResponses) void this.#awaitResponses();
     } catch (error) {
       // The process has no thread or descriptor to spare. Reads work without more readers, only slower.
       if (!hasCode(error, 'ERR_WORKER_INIT_FAILED')) throw error;
@@ -140,9 +129,8 @@ export class ReaderPool {
 
   #startReader(): Promise<Reader> {
     return new Promise((resolve, reject) => {
-      const mailbox = Mailbox.create(this.#responses);
-      const worker = this.#startThread({ ...this.#settings, mailbox: mailbox.memory });
-      const reader: Reader = { worker, mailbox, task: null, idleSinceMs: performance.now() };
+      const worker = this.#startThread(this.#settings);
+      const reader: Reader = { worker, task: null, idleSinceMs: performance.now() };
       this.#readers.add(reader);
       worker.once('exit', () => this.#readers.delete(reader));
       worker.once('error', reject);
@@ -186,21 +174,6 @@ export class ReaderPool {
     }
   }
 
-  /** Runs until the storage thread ends. The wait does not keep its event loop alive. */
-  async #awaitResponses(): Promise<never> {
-    this.#isAwaitingResponses = true;
-    for (;;) {
-      const seen = Atomics.load(this.#responses, 0);
-      for (const reader of this.#readers) {
-        const packed = reader.task === null ? null : reader.mailbox.takeResponse();
-        if (packed !== null) this.#complete(reader, { packed });
-      }
-      const { async, value } = Atomics.waitAsync(this.#responses, 0, seen);
-      // If more responses have arrived meanwhile, requests and replies get their turn first.
-      await (async ? value : setImmediate());
-    }
-  }
-
   #complete(reader: Reader, message: ReaderMessage): void {
     const { task } = reader;
     assert(task !== null, 'a result belongs to a task');
@@ -227,9 +200,8 @@ export class ReaderPool {
 }
 
 /** A null job ends the reader. */
-function send({ worker, mailbox }: Reader, job: ReaderJob | null): void {
-  if (job?.kind !== 'get' || !mailbox.putGet(job)) worker.postMessage(job);
-  mailbox.announceJob();
+function send({ worker }: Reader, job: ReaderJob | null): void {
+  worker.postMessage(job);
 }
 
 function startThread(settings: ReaderSettings): Worker {

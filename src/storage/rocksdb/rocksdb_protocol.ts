@@ -79,20 +79,10 @@ const absent = 0xffffffff;
 
 /** Copies the buffers into new memory, each prefixed with its length (u32). */
 export function packBuffers(buffers: readonly (Buffer | null | undefined)[]): ArrayBufferLike {
-  // allocUnsafeSlow skips zeroing and bypasses Node's shared pool, so the memory can be transferred.
-  const out = Buffer.allocUnsafeSlow(packedLength(buffers));
-  packInto(out, buffers);
-  return out.buffer;
-}
-
-export function packedLength(buffers: readonly (Buffer | null | undefined)[]): number {
   let size = 0;
   for (const buffer of buffers) size += 4 + (buffer?.length ?? 0);
-  return size;
-}
-
-/** Returns the number of bytes written. */
-export function packInto(out: Buffer, buffers: readonly (Buffer | null | undefined)[]): number {
+  // allocUnsafeSlow skips zeroing and bypasses Node's shared pool, so the memory can be transferred.
+  const out = Buffer.allocUnsafeSlow(size);
   let at = 0;
   for (const buffer of buffers) {
     at = out.writeUInt32LE(buffer?.length ?? absent, at);
@@ -100,7 +90,7 @@ export function packInto(out: Buffer, buffers: readonly (Buffer | null | undefin
     out.set(buffer, at);
     at += buffer.length;
   }
-  return at;
+  return out.buffer;
 }
 
 /** Returns views into the packed memory. */
