@@ -9,8 +9,8 @@ import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
  *
  * - It reads single keys from a snapshot in native threads (get_threads.h). The binding has no snapshots, and
  *   its concurrent reads need worker threads, which take seconds to start and cost more CPU for each key.
- * - It makes gets cheaper while the disk is fast. Their values share one allocation, and the memtables have
- *   Bloom filters, which the binding offers only together with another table format.
+ * - It makes gets cheaper while the disk is fast. The memtables have Bloom filters, which the binding offers
+ *   only together with another table format.
  * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
  *   buffers for each row.
  * - It writes table files and ingests them (ingesting_loader.ts). The rows of a snapshot then bypass the WAL,
@@ -29,8 +29,6 @@ export interface Accelerator {
    * `bytesMax`. Returns undefined if no thread can start.
    */
   getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined;
-  /** Reads the keys in this thread. Returns null if it has stopped reading at `bytesMax`. */
-  getNow(keys: readonly Buffer[], bytesMax: number): (Buffer | null)[] | null;
   /**
    * Reads a page of the live data synchronously. Returns null if the page would cross a run of tombstones,
    * which only RangeReader can skip without blocking the thread.

@@ -302,31 +302,6 @@ char* putValue(char* out, std::optional<Slice> value) {
   return value ? std::copy_n(value->data(), value->size(), out) : out;
 }
 
-napi_value getNow(const Call& call) {
-  rocksdb::DB& db = *call.attachment().db;
-  const std::vector<Slice> keys = call.buffers(1);
-  std::vector<rocksdb::PinnableSlice> values(keys.size());
-  std::vector<Status> statuses(keys.size());
-  rocksdb::ReadOptions options;
-  options.value_size_soft_limit = call.count(2);
-  db.MultiGet(options, db.DefaultColumnFamily(), keys.size(), keys.data(), values.data(), statuses.data());
-  size_t size = sizeof(uint32_t) * keys.size();
-  for (size_t i = 0; i < keys.size(); i++) {
-    if (statuses[i].IsAborted()) return nullptr;
-    if (statuses[i].IsNotFound()) continue;
-    check(statuses[i]);
-    size += values[i].size();
-  }
-  napi_value buffer;
-  void* memory = nullptr;
-  check(napi_create_buffer(call.env, size, &memory, &buffer));
-  char* out = static_cast<char*>(memory);
-  for (size_t i = 0; i < keys.size(); i++) {
-    out = putValue(out, statuses[i].ok() ? std::optional<Slice>(values[i]) : std::nullopt);
-  }
-  return buffer;
-}
-
 napi_value filterMemtables(const Call& call) {
   // 1% of a memtable is about 25 bits for a row of 300 bytes, and 5 for the smallest rows.
   check(call.attachment().db->SetOptions(
@@ -635,7 +610,6 @@ NAPI_MODULE_INIT() {
       {"detach", exported<detach>},
       {"close", exported<closeResource>},
       {"filterMemtables", exported<filterMemtables>},
-      {"getNow", exported<getNow>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
       {"openView", exported<openView>},

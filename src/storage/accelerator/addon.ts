@@ -18,8 +18,6 @@ export interface Addon {
   close(db: Attachment, viewOrTable: number): void;
   /** Gives each later memtable a Bloom filter, so that a get of a flushed key does not search it. */
   filterMemtables(db: Attachment): void;
-  /** Like startGet(), but in this thread. Returns undefined if it has stopped reading at `bytesMax`. */
-  getNow(db: Attachment, keys: readonly Buffer[], bytesMax: number): Buffer | undefined;
   /**
    * Reads the keys as they are now, in the addon's own threads. Returns undefined if no thread can start. The
    * values have the layout of packBuffers() in rocksdb_protocol.ts.

@@ -28,11 +28,6 @@ export class NativeAccelerator implements Accelerator {
     translateErrors(() => addon.filterMemtables(this.#db));
   }
 
-  getNow(keys: readonly Buffer[], bytesMax: number): (Buffer | null)[] | null {
-    const values = translateErrors(() => this.#addon.getNow(this.#db, keys, bytesMax));
-    return values === undefined ? null : unpackBuffers(values.buffer);
-  }
-
   getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined {
     return this.#addon.startGet(this.#db, keys, bytesMax)?.then(([values, isTooLarge, threads]) => {
       this.getThreads = threads;

@@ -112,17 +112,18 @@ export class PointReads {
     const lookups = candidates.filter(isWanted);
     if (lookups.length === 0) return 0;
     const beganMs = readClockMs();
-    let values: Value[] | null;
+    let values: Value[];
     try {
       const bytesMax = lookups.reduce((most, { get }) => Math.max(most, get.request.bytesMax - get.bytes), 0);
-      values = this.#getNow(lookups.map(getKey), bytesMax);
+      values = this.#db.getMany(lookups.map(getKey), bytesMax);
     } catch (error) {
       if (error instanceof AssertionError) throw error;
       this.#isolateFailure(lookups, toError(error));
       return readClockMs() - beganMs;
     }
     const tookMs = readClockMs() - beganMs;
-    if (values === null) {
+    // A null means that the read has stopped at `bytesMax`.
+    if (values.includes(null)) {
       this.#isolateFailure(lookups, null);
       return tookMs;
     }
@@ -130,14 +131,6 @@ export class PointReads {
     this.#latency.record(tookMs - bytes / readBytesPerMs, lookups.length);
     lookups.forEach((lookup, i) => this.#fill(lookup, values[i]));
     return tookMs;
-  }
-
-  /** Returns null if the read has stopped at `bytesMax`. */
-  #getNow(keys: readonly Buffer[], bytesMax: number): Value[] | null {
-    const { accelerator } = this.#db;
-    if (accelerator !== undefined) return accelerator.getNow(keys, bytesMax);
-    const values = this.#db.getMany(keys, bytesMax);
-    return values.includes(null) ? null : values;
   }
 
   /** Fails only the request that causes a shared read to fail. A null error means too many bytes. */

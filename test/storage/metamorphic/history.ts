@@ -51,8 +51,8 @@ export type Step =
 type Model = (Buffer | null)[];
 
 const viewSlots = 3;
-/** An ingestion begins with this many rows, which together exceed ingestAfterBytes. */
-const largeRows = 16;
+/** An ingestion begins with this many rows, which together reach ingestAfterBytes. */
+const largeRows = 2;
 
 export function pick<T>(prng: Prng, choices: readonly T[]): T {
   return must(choices[prng.int(0, choices.length - 1)], 'a choice');
