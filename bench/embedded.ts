@@ -14,7 +14,7 @@ import { workload } from './support/workload.js';
 
 const specs = {
   runs: { kind: 'integer', about: 'runs of each system', default: 3, min: 1, max: 100 },
-  settle: { kind: 'integer', about: 'seconds before the idle measurement', default: 12, min: 0, max: 600 },
+  settle: { kind: 'integer', about: 'seconds until V8 has shrunk its idle heaps', default: 30, min: 0, max: 600 },
   seconds: { kind: 'integer', about: 'seconds of the idle measurement', default: 5, min: 1, max: 600 },
 } as const;
 

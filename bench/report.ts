@@ -40,7 +40,7 @@ const workloads: Readonly<Record<string, string>> = {
   watch: 'watch --runs 2 --seconds 5',
   atomic: 'atomic --runs 3',
   singleAtomic: 'atomic --clients 1 --runs 3',
-  embedded: 'embedded --runs 2',
+  embedded: 'embedded',
   backup: 'backup --runs 2',
 };
 

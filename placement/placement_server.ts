@@ -244,13 +244,20 @@ export class PlacementServer {
   }
 
   async #openLog(disk: NodeDisk, directory: string, memberId: number) {
-    const { config, logger, fatal } = this.#options;
+    const { config, logger, fatal, isIdle } = this.#options;
     const common = { disk, directory, runtime: this.#runtime, logger };
     const segmentBytes = this.#options.isEmbedded === true ? embeddedLogSegmentBytes : logSegmentBytes;
     const log = (this.#log = await openRaftLog({ ...common, segmentBytes, onFatal: fatal }));
     const copyError = (evidence: string): Error => copiedMemberError(memberId, evidence);
     const { acceptRestore } = config;
-    const lineage = (this.#lineage = await LineageTracker.open({ ...common, log, acceptRestore, copyError, fatal }));
+    const lineage = (this.#lineage = await LineageTracker.open({
+      ...common,
+      log,
+      acceptRestore,
+      copyError,
+      fatal,
+      isIdle,
+    }));
     return { log, lineage };
   }
 

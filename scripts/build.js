@@ -23,6 +23,7 @@ const settings = [
   'scripts/compiled_files.js',
   'scripts/bundle.js',
   'scripts/bundle_aws_sdk.js',
+  'scripts/bundled_licences.js',
 ];
 
 function hashOf(files) {

@@ -1,36 +1,70 @@
 // Joins the compiled modules of the servers, the `skerry` command and `skerry/embedded` into a few files in
 // dist/programs. Node.js spends more time on finding and linking 500 modules than on running them.
-// Dependencies stay separate packages, except the AWS SDK. The library (`import 'skerry'`) is not bundled.
+// Dependencies stay separate packages, except the AWS SDK and in the single files below. The library
+// (`import 'skerry'`) is not bundled.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { relative, resolve } from 'node:path';
 import { build } from 'esbuild';
 import { bundleAwsSdk } from './bundle_aws_sdk.js';
+import { formatLicences } from './bundled_licences.js';
 import { filesIn, programsFolder } from './compiled_files.js';
 
 const programs = {
   skerry: 'dist/src/tools/cli/main.js',
   'skerry-store': 'dist/store/run_store.js',
   'skerry-placement': 'dist/placement/run_placement.js',
-  embedded: 'dist/src/embedded/index.js',
   // Threads and child processes are started by the name of a file next to the running one.
-  embedded_thread: 'dist/src/embedded/embedded_thread.js',
-  storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
   reader_thread: 'dist/src/storage/rocksdb/reader_thread.js',
   script_worker: 'dist/src/frontends/redis/scripts/script_worker.js',
   job_watchdog: 'dist/src/tools/cli/job_watchdog.js',
 };
 
-const { outputFiles } = await build({
-  entryPoints: programs,
+/**
+ * An application waits for these at every start. Each is one file, which also contains the parts of
+ * JavaScript packages that it uses. That saves a quarter of the CPU time of open().
+ */
+const singleFiles = {
+  embedded: 'dist/src/embedded/index.js',
+  embedded_thread: 'dist/src/embedded/embedded_thread.js',
+  storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
+};
+
+/** What a single file imports on demand, such as the metrics and the frontends, stays in dist. */
+const keepDynamicImports = {
+  name: 'keep-dynamic-imports',
+  setup: (bundler) =>
+    bundler.onResolve({ filter: /^\./ }, ({ kind, path, resolveDir }) =>
+      kind === 'dynamic-import' ? { path: relative(programsFolder, resolve(resolveDir, path)), external: true } : null,
+    ),
+};
+
+const common = {
   outdir: programsFolder,
   bundle: true,
-  splitting: true,
   format: 'esm',
   platform: 'node',
-  packages: 'external',
   logLevel: 'warning',
   write: false,
-});
+};
+const [shared, single] = await Promise.all([
+  build({ ...common, entryPoints: programs, splitting: true, packages: 'external' }),
+  build({
+    ...common,
+    entryPoints: singleFiles,
+    plugins: [keepDynamicImports],
+    // These need require() or their own files.
+    external: ['hashring', 'node-cron'],
+    mainFields: ['module', 'main'],
+    minifyWhitespace: true,
+    lineLimit: 160,
+    metafile: true,
+    banner: { js: '// The licences of this file are in embedded.licenses.txt.' },
+  }),
+]);
+
+const notice = formatLicences('embedded.js and its threads contain', Object.keys(single.metafile.inputs));
+const licences = { path: resolve(programsFolder, 'embedded.licenses.txt'), contents: Buffer.from(notice) };
+const outputFiles = [...shared.outputFiles, ...single.outputFiles, licences];
 
 // Unchanged files are left alone, because a running cluster may be loading them.
 const stale = new Set(filesIn([programsFolder]).map((file) => resolve(file)));

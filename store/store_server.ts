@@ -244,6 +244,7 @@ export class StoreServer {
       logger,
       log,
       acceptRestore: config.acceptRestore,
+      isIdle: this.#options.isIdle,
       copyError: (evidence) => copiedStoreError(directory.path, directory.identity.storeId, evidence),
       fatal,
     });

@@ -17,7 +17,7 @@ import {
   prepareLayout,
   replacedError,
 } from './layout.js';
-import { ownerPollMs, serverLockWaitMs, socketPathBytesMax, takeoverRetryMs } from './limits.js';
+import { ownerPollMs, socketPathBytesMax, takeoverRetryMs } from './limits.js';
 import { Owner, type OwnerSettings, releaseLock } from './owner.js';
 import { SocketChannel } from './sockets/socket_channel.js';
 
@@ -82,8 +82,6 @@ class Attachment {
   #failure: SkerryError | null = null;
   #stopping: Promise<void> | null = null;
   #nextAttemptMs = 0;
-  /** When the directories of the servers were first found locked, although that of the database was free. */
-  #serversLockedSinceMs: number | null = null;
   #wasServed = false;
 
   constructor(root: string) {
@@ -148,7 +146,7 @@ class Attachment {
   }
 
   stop(): Promise<void> {
-    return (this.#stopping ??= (this.#owner?.stop(runtime) ?? Promise.resolve()).then(() => {
+    return (this.#stopping ??= (this.#owner?.stop(runtime, this.#failure === null) ?? Promise.resolve()).then(() => {
       attachments.delete(this.#settings.root);
       // The thread removes its sockets through this descriptor, so the number must not be reused before that.
       void (this.#owner?.exited ?? Promise.resolve()).then(() => closeSync(this.#descriptor));
@@ -173,7 +171,7 @@ class Attachment {
       if (lock === null) return;
       checkUser(this.#settings.root);
       rmSync(findPaths(this.#settings.root).served, { force: true });
-      this.#owner = new Owner(this.#settings, lock, (error) => this.#ownerFailed(error));
+      this.#owner = new Owner(this.#settings, lock, (error) => this.#fail(error));
     } catch (error) {
       if (lock !== null) releaseLock(lock);
       this.#fail(error);
@@ -196,14 +194,6 @@ class Attachment {
     }
     this.#wasServed = address !== null;
     return null;
-  }
-
-  #ownerFailed(error: DatabaseUnusableError): void {
-    const nowMs = runtime.nowMs();
-    const mayRetry =
-      error.reason === 'DIRECTORY_IN_USE' && nowMs - (this.#serversLockedSinceMs ??= nowMs) < serverLockWaitMs;
-    if (mayRetry) void this.#owner?.exited.then(() => (this.#owner = null));
-    else this.#fail(error);
   }
 
   #fail(error: unknown): void {

@@ -8,12 +8,13 @@ import { must } from '../base/assert.js';
 import { DirectoryInUseError } from '../base/locks/directory_lock.js';
 import { silentLogger } from '../base/logger.js';
 import { libraryRuntime } from '../base/node_runtime.js';
+import { sleep } from '../base/runtime.js';
 import { errorMessage, hasCode } from '../base/thrown.js';
 import { PlacementService } from '../gen/skerry/v1/placement.js';
 import { EngineError } from '../storage/engine.js';
 import { createIdleRuntime } from './idle_runtime.js';
 import { DatabaseUnusableError, embeddedAddresses, findPaths, identifyDirectory, replacedError } from './layout.js';
-import { directoryCheckMs, storeSizes } from './limits.js';
+import { directoryCheckMs, serverLockWaitMs, storeSizes, takeoverRetryMs } from './limits.js';
 import type { ThreadReport, OwnerSettings } from './owner.js';
 import { ServerPair } from './server_pair.js';
 import { createSocketNetwork } from './sockets/socket_network.js';
@@ -21,6 +22,7 @@ import { createSocketNetwork } from './sockets/socket_network.js';
 const port = must(parentPort, 'the thread has a parent');
 const { root, socketDirectory, directoryId } = workerData as OwnerSettings;
 const paths = findPaths(root);
+const runtime = createIdleRuntime(libraryRuntime());
 let isServing = false;
 
 /** Ends this thread at once, so that nothing more is acknowledged. The application keeps running. */
@@ -35,18 +37,22 @@ function classify(error: unknown): DatabaseUnusableError {
   if (error instanceof DatabaseUnusableError) return error;
   if (hasCode(error, 'ENOENT') && identifyDirectory(paths.run) !== directoryId) return replacedError(root);
   const message = errorMessage(error);
-  const code = error instanceof EngineError ? error.code : null;
   if (isServing) {
     const remedy = 'remove the cause, and open it again';
     return new DatabaseUnusableError('DATABASE_FAILED', `the database in ${root} has stopped (${message}): ${remedy}`);
   }
-  if (error instanceof DirectoryInUseError || code === 'locked') {
+  if (isLocked(error)) {
     const remedy = 'if a server of a cluster runs there, use connect() instead of open()';
     return new DatabaseUnusableError('DIRECTORY_IN_USE', `${message}; ${remedy}`);
   }
-  if (code !== 'unsupported') return new DatabaseUnusableError('DIRECTORY_UNUSABLE', `cannot open ${root}: ${message}`);
+  if (!(error instanceof EngineError) || error.code !== 'unsupported')
+    return new DatabaseUnusableError('DIRECTORY_UNUSABLE', `cannot open ${root}: ${message}`);
   const remedy = 'open() never uses the development engine. On this system, use connect() with a cluster.';
   return new DatabaseUnusableError('ENGINE_UNSUPPORTED', `${message} ${remedy}`);
+}
+
+function isLocked(error: unknown): boolean {
+  return error instanceof DirectoryInUseError || (error instanceof EngineError && error.code === 'locked');
 }
 
 /** Rejects a directory whose cluster has other servers, which may have newer data. */
@@ -64,11 +70,6 @@ function checkAlone(member: PlacementMember): void {
 }
 
 function createServers(): ServerPair {
-  const runtime = createIdleRuntime(libraryRuntime());
-  // The servers write by path, so they would damage a new database that has taken this one's place.
-  runtime.every(directoryCheckMs, () => {
-    if (identifyDirectory(paths.run) !== directoryId) fail(replacedError(root));
-  });
   const onRequest = (path: string): void => {
     if (path !== PlacementService.storeSession.path) runtime.wake();
   };
@@ -79,6 +80,7 @@ function createServers(): ServerPair {
     runtime,
     network: createSocketNetwork(socketDirectory, { runtime, onRequest }),
     isEmbedded: true,
+    isIdle: runtime.isIdle,
     logger: silentLogger,
     fatal: fail,
     removed: () => fail(new Error('its placement member was removed')),
@@ -87,6 +89,8 @@ function createServers(): ServerPair {
       dataDir: paths.placement,
       memberId: 1,
       members: [`1=${embeddedAddresses.placement}`],
+      // A scrub compares replicas, and there is only one.
+      scrub: { schedule: '' },
       raft,
     }),
     store: storeConfigSchema.parse({
@@ -100,14 +104,29 @@ function createServers(): ServerPair {
   });
 }
 
+async function startServers(): Promise<ServerPair> {
+  const untilMs = runtime.nowMs() + serverLockWaitMs;
+  for (;;) {
+    const servers = createServers();
+    try {
+      await servers.start();
+      return servers;
+    } catch (error) {
+      await servers.close();
+      if (!isLocked(error) || runtime.nowMs() >= untilMs) fail(error);
+    }
+    await sleep(runtime, takeoverRetryMs);
+  }
+}
+
 // These handlers belong to this thread, and do not affect the application.
 process.on('uncaughtException', fail);
 process.on('unhandledRejection', fail);
-const servers = createServers();
-await servers.start().catch(async (error: unknown) => {
-  await servers.close();
-  fail(error);
+// The servers write by path, so they would damage a new database that has taken this one's place.
+runtime.every(directoryCheckMs, () => {
+  if (identifyDirectory(paths.run) !== directoryId) fail(replacedError(root));
 });
+const servers = await startServers();
 isServing = true;
 port.postMessage({ kind: 'ready' } satisfies ThreadReport);
 port.once('message', () => void servers.close().then(() => process.exit(0)));

@@ -10,6 +10,7 @@ interface PeriodicTask {
 export interface IdleRuntime extends Runtime {
   /** Reports a request. Periodic work then runs at its usual rate. */
   wake(): void;
+  readonly isIdle: () => boolean;
 }
 
 /**
@@ -48,6 +49,7 @@ export function createIdleRuntime(base: Runtime): IdleRuntime {
       tasks.add(task);
       return { cancel: () => void tasks.delete(task) };
     },
+    isIdle: () => isIdle,
     wake: () => {
       hasRequest = true;
       if (isIdle) setIdle(false);

@@ -62,10 +62,11 @@ export class Owner {
     });
   }
 
-  /** Stops the servers in order. Every acknowledged write is durable even if that fails. */
-  async stop(runtime: Runtime): Promise<void> {
+  /** Every acknowledged write is already durable. A stop that is not graceful writes nothing more. */
+  async stop(runtime: Runtime, isGraceful: boolean): Promise<void> {
     this.#isStopping = true;
-    this.#worker.postMessage('stop');
+    if (isGraceful) this.#worker.postMessage('stop');
+    else void this.#worker.terminate();
     if ((await within(runtime, closeMsMax, this.exited)) !== null) return;
     this.#worker.unref();
     void this.#worker.terminate();

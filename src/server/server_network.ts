@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Runtime } from '../base/runtime.js';
 import type { Dial } from '../net/rpc/channel.js';
+import type { IsWorthWaiting } from '../net/rpc/grpc_channel.js';
 import type { TlsDialler } from '../net/tls/tls_dialler.js';
 import type { GrpcServer, GrpcServerOptions } from '../net/transport/port/grpc_server.js';
 import type { PortListenerOptions } from '../net/transport/port/port_listener.js';
@@ -9,8 +10,8 @@ import type { PortListenerOptions } from '../net/transport/port/port_listener.js
 export interface ServerNetwork {
   /** Binds an address. No connection is served before serve(). @throws AddressInUseError, BindError */
   bind(address: string, options: PortListenerOptions): Promise<ServerPort>;
-  /** Returns the dialler for calls to other servers. `isStillNeeded` may keep a silent connection open. */
-  dial(runtime: Runtime, tls: TlsDialler | undefined, isStillNeeded?: (address: string) => Promise<boolean>): Dial;
+  /** Returns the dialler for calls to other servers. `isWorthWaiting` may keep a silent connection open. */
+  dial(runtime: Runtime, tls: TlsDialler | undefined, isWorthWaiting?: IsWorthWaiting): Dial;
   /** Returns a connecting socket for the Raft transport. It reports a failure as an event. */
   readonly connect: (address: string, tls: TlsDialler | null) => Socket;
 }
@@ -35,4 +36,6 @@ export interface ServerHost {
    * little disk space.
    */
   readonly isEmbedded?: boolean;
+  /** While it returns true, the server makes no periodic writes to its disk. */
+  readonly isIdle?: () => boolean;
 }

@@ -14,6 +14,6 @@ export const tcpNetwork: ServerNetwork = {
       close: () => listener.close(),
     };
   },
-  dial: (runtime, tls, isStillNeeded) => dialGrpc(runtime, tls, 'ping', isStillNeeded),
+  dial: (runtime, tls, isWorthWaiting) => dialGrpc(runtime, tls, 'ping', isWorthWaiting),
   connect: dial,
 };

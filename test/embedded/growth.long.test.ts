@@ -50,7 +50,7 @@ t.test('a directory grows to three stores and three members, which survive its l
 
   const application = await startHolder(t, directory);
   const refused = await start(t, 'skerry', 'serve', directory, ...addresses).outcome();
-  t.match(refused.stderr, `is in use by process ${application.pid}`);
+  t.match(refused.stderr, new RegExp(`is in use by process ${application.pid}`));
   await application.kill();
 
   let original = await serve();
@@ -61,6 +61,10 @@ t.test('a directory grows to three stores and three members, which survive its l
     message: new RegExp(`connect\\(\\{ placement: \\['${first}'\\] \\}\\)`),
   });
   await original.kill();
+  const member = ['--data-dir', join(directory, 'placement'), '--member-id', '1', '--members', `1=${first}`];
+  const alone = await startServer(t, 'skerry-placement', ...member);
+  await assertRejects(t, open(directory), { details: { reason: 'DIRECTORY_IN_USE' }, message: /use connect\(\)/ });
+  await alone.kill();
   t.equal(await countEntries(open(directory)), entries, 'a cluster of one can return to open()');
 
   original = await serve();
@@ -116,7 +120,7 @@ t.test('serve starts a new directory with TLS, and rejects an open address witho
   assertMatch(t, exposed, { exit: 2, stderr: /wildcard/ });
 
   const certificates = join(dirname(directory), 'certificates');
-  await skerry('cert', '--dir', certificates, '--hosts', '127.0.0.1');
+  await skerry('cert', '--dir', certificates, '--hosts', '127.0.0.1', '--users', 'admin');
   const server = start(t, 'skerry', 'serve', directory, '--address', '127.0.0.1:0', '--certificates', certificates);
   const { placement } = JSON.parse(await server.printed(/"ready"/)) as { placement: string };
   const file = (name: string): string => join(certificates, `${name}.pem`);

@@ -28,7 +28,9 @@ t.test('periodic work slows down without requests, and resumes with the next one
   t.strictSame(advance(4_000), { 10: 400, 100: 40, 250: 16, 2_000: 2 });
   advance(idleAfterMs);
   t.strictSame(advance(4_000), { 10: 400, 100: 4, 250: 4, 2_000: 2 });
+  t.ok(runtime.isIdle());
   runtime.wake();
+  t.notOk(runtime.isIdle());
   advance(1_000);
   t.strictSame(advance(4_000), { 10: 400, 100: 40, 250: 16, 2_000: 2 });
   for (const handle of handles) handle.cancel();

@@ -26,7 +26,7 @@ t.test('calls over a Unix socket', async (t) => {
   const implementation = {
     unary: (call: ServerUnaryCall<Buffer, Buffer>, respond: sendUnaryData<Buffer>) => {
       const request = call.request.toString();
-      if (request === 'fail') respond({ code: 13, details: 'it failed' });
+      if (request === 'fail') respond({ details: 'it failed' });
       else if (request !== 'hang') respond(null, Buffer.from(request + call.metadata.get('name').join()));
     },
     duplex: (call: ServerDuplexStream<Buffer, Buffer>) => accept(call),

@@ -26,7 +26,7 @@ interface Sqlite {
   prepare(sql: string): { run(...values: string[]): unknown; pluck(): { get(key: string): string } };
 }
 
-const [name, target = '', libraries = ''] = process.argv.slice(2) as [SystemName, string, string];
+const [name, target, libraries] = process.argv.slice(2) as [SystemName, string, string];
 const load = createRequire(join(libraries, 'package.json'));
 
 /** Each system loads only its own code, stores JSON, and syncs before it acknowledges a put. */

@@ -6,8 +6,8 @@ import { openTimeoutMsDefault } from '../../embedded/limits.js';
 import type { CommonOptions } from './command_context.js';
 import { CommandError, exitCodes } from './command_errors.js';
 
-/** These commands use no connection, and `serve` needs the directory for itself. */
-const standaloneCommands = ['serve', 'playground', 'cert'];
+/** These commands use no connection, and some need the directory for themselves. */
+const standaloneCommands = /^(serve|playground|cert|store (inspect|salvage)|recover placement)( |$)/;
 
 /**
  * Attaches to the embedded database that `--database` names, as open() does, and gives its connection to the
@@ -15,7 +15,7 @@ const standaloneCommands = ['serve', 'playground', 'cert'];
  */
 export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle, 'release'> | null> {
   const { database = '', placement = '' } = root.opts<CommonOptions>();
-  if (database === '' || standaloneCommands.includes(root.args[0] ?? '')) return null;
+  if (database === '' || standaloneCommands.test(root.args.join(' '))) return null;
   const isFlag = (name: string): boolean => root.getOptionValueSource(name) === 'cli';
   if (placement !== '' && isFlag('placement') === isFlag('database')) {
     throw new CommandError(exitCodes.usage, 'specify either --placement or --database, or one of their variables');

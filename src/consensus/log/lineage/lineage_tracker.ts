@@ -25,6 +25,8 @@ export interface LineageOptions extends FileLocation {
   readonly log: Pick<RaftLog, 'id' | 'syncedSequence' | 'advance'>;
   /** The name of a restore that an administrator accepts. Each name applies to a directory only once. */
   readonly acceptRestore?: string | undefined;
+  /** While it returns true, the log is not advanced. Only a server without peers may be idle. */
+  readonly isIdle?: (() => boolean) | undefined;
   /** Creates the error with which a copy exits. It adds the remedy to the evidence. */
   readonly copyError: (evidence: string) => Error;
   /** Called once if this directory turns out to be a copy. The process must exit. */
@@ -84,7 +86,9 @@ export class LineageTracker {
     this.stores = new Witness(runtime, witnessed.stores);
     this.#timers = [
       // Without this, a clone of an idle server could not be distinguished from its restart.
-      runtime.every(logAdvanceMs, () => log.advance()),
+      runtime.every(logAdvanceMs, () => {
+        if (options.isIdle?.() !== true) log.advance();
+      }),
       runtime.every(witnessSaveMs, () => {
         if (this.#saving === null) void this.save();
       }),
