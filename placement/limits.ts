@@ -40,11 +40,9 @@ export const labelBytesMax = 256;
 /** The longest address that a store may register. */
 export const addressBytesMax = 512;
 
-/**
- * The work that one PacedWork does in an iteration of the event loop, in visits to a shard. A visit takes a
- * few microseconds, so several of them together stay far below the election timeout.
- */
+/** The work of one PacedWork in an iteration of the event loop, in visits to a shard, and its time limit. */
 export const workPerTurnMax: number = 4_096;
+export const sliceMsMax = 20;
 /** The pairs of a keyspace and a store that one round of scattering examines. The next round continues. */
 export const scatterPairsPerRoundMax = 16_384;
 
@@ -54,7 +52,7 @@ export const monitorTickMs = 250;
 export const recountWaitMs = 1_000;
 /**
  * A new leader has the first reports of the shards once none has arrived for the first of these times, in
- * milliseconds, and at the latest after the second. A shard without a leader never reports.
+ * milliseconds, and after the second unless frames wait. A shard without a leader never reports.
  */
 export const firstReportsPauseMs = 1_000;
 export const firstReportsWaitMs = 120_000;
@@ -285,6 +283,8 @@ export const scatterTolerance = 0.25;
  * from `min` to `max`. Smaller groups save more CPU time, but have too few stores to repair a lost one fast.
  */
 export const storeGroupSize = Object.freeze({ min: 6, max: 24, squarePerStore: 3 });
+/** The replicas of a store among which grouping looks for one to swap. The next search continues there. */
+export const swapPartnersMax = 128;
 
 /** The concurrent repairs to or from one live store, unless `limits.repairs_per_store` is set. */
 export const repairsPerStoreDefault = 24;

@@ -1,5 +1,5 @@
 import type { Runtime } from '../src/base/runtime.js';
-import { workPerTurnMax } from './limits.js';
+import { sliceMsMax, workPerTurnMax } from './limits.js';
 
 /**
  * A computation that can be interrupted. It yields the work that it has done since it last yielded, in units
@@ -27,17 +27,17 @@ export function advance(steps: Steps, work: number): boolean {
 
 /**
  * Runs computations in turn, and returns to the event loop after a fixed amount of work, so that Raft and
- * pings keep running. Work is counted instead of timed, which keeps it deterministic. A small computation
- * usually ends before start() returns.
+ * pings keep running. A slice also ends after a fixed time, because the same work takes several times as long
+ * on a busy machine, or while V8 marks a large heap. A small computation usually ends before start() returns.
  */
 export class PacedWork {
-  readonly #runtime: Pick<Runtime, 'nextTurn'>;
+  readonly #runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>;
   readonly #ready = new Set<Steps>();
   #left = workPerTurnMax;
   /** True while computations run, and while they wait for the next iteration of the event loop. */
   #isBusy = false;
 
-  constructor(runtime: Pick<Runtime, 'nextTurn'>) {
+  constructor(runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>) {
     this.#runtime = runtime;
   }
 
@@ -54,8 +54,9 @@ export class PacedWork {
 
   #continue(): void {
     this.#isBusy = true;
+    const untilMs = this.#runtime.nowMs() + sliceMsMax;
     for (const steps of this.#ready) {
-      if (this.#runSlice(steps)) this.#ready.delete(steps);
+      if (this.#runSlice(steps, untilMs)) this.#ready.delete(steps);
       if (this.#left > 0) continue;
       if (this.#ready.delete(steps)) this.#ready.add(steps);
       this.#runtime.nextTurn(() => {
@@ -67,11 +68,11 @@ export class PacedWork {
     this.#isBusy = false;
   }
 
-  #runSlice(steps: Steps): boolean {
+  #runSlice(steps: Steps, untilMs: number): boolean {
     while (this.#left > 0) {
       const next = steps.next();
       if (next.done === true) return true;
-      this.#left -= next.value;
+      this.#left = this.#runtime.nowMs() < untilMs ? this.#left - next.value : 0;
     }
     return false;
   }

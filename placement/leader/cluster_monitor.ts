@@ -1,6 +1,6 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
-import { loadSampleMs, monitorTickMs } from '../limits.js';
+import { loadSampleMs, monitorTickMs, workPerTurnMax } from '../limits.js';
 import { PacedWork, type Steps } from '../paced_work.js';
 import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
@@ -77,7 +77,7 @@ export class ClusterMonitor {
   /** Brings the totals up to date. In a large cluster, that continues in the background. */
   refresh(): void {
     const { census } = this.view;
-    census.refresh();
+    census.refresh(this.view.state.shards.size > workPerTurnMax ? 0 : workPerTurnMax);
     // Each store that connects to a new leader would restart the recount.
     if (this.view.isHealthKnown() || census.isComplete || this.#isRecounting || !this.view.isWarmedUp()) return;
     this.#isRecounting = true;

@@ -17,6 +17,7 @@ import {
   monitorTickMs,
   shardsPerCommandMax,
   shardsPerDropMax,
+  sliceMsMax,
   slowCheckMs,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
@@ -24,6 +25,7 @@ import { ClusterMonitor } from './cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
+import { groupedKey, RecordedGrouping } from './grouping_task.js';
 import { planGrowth } from './growth.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceDrops } from './keyspace_drops.js';
@@ -113,6 +115,7 @@ export class LeaderWork {
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   readonly #keyspaces: KeyspaceProgress;
   readonly #drops: KeyspaceDrops;
+  readonly #grouping: RecordedGrouping;
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
@@ -166,8 +169,10 @@ export class LeaderWork {
     });
     this.#journal = new OperatorJournal(toLog, () => this.clocks());
     const send = this.sessions.send.bind(this.sessions);
+    this.#grouping = new RecordedGrouping(state, save);
     this.planner = new Planner({
       ...settings,
+      grouping: this.#grouping,
       view: this.view,
       ids: this.#ids,
       logger,
@@ -319,6 +324,7 @@ export class LeaderWork {
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
+    if (changes.stores.size > 0 || changes.metadata.has(groupedKey)) this.#grouping.stateChanged();
     this.#drops.stateChanged(state, changes);
     for (const shardId of changes.shards) {
       if (state.shards.get(shardId) === undefined) {
@@ -395,10 +401,17 @@ export class LeaderWork {
     if (gapMs > leaderStallMs) this.view.discountStall(gapMs - monitorTickMs);
   }
 
+  /** Returns a function that tells when the planner has had its time. Its setup visits every store. */
+  #startTimeLimit(): () => boolean {
+    const { runtime } = this.#options;
+    const untilMs = runtime.nowMs() + 2 * sliceMsMax;
+    return () => runtime.nowMs() >= untilMs;
+  }
+
   #tick(): void {
     this.#readClock();
     this.view.expireHeldLoads();
-    this.planner.tick();
+    this.planner.tick(this.#startTimeLimit());
     this.#keyspaces.tick();
     for (const keyspaceId of this.#drops.takeStalled(this.view.state, this.view.nowMs))
       this.#background({ kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax });
@@ -432,7 +445,7 @@ export class LeaderWork {
 
   #schedule(): void {
     this.#readClock();
-    this.planner.schedule();
+    this.planner.schedule(this.#startTimeLimit());
   }
 
   #leaderChanged(shardId: number): void {

@@ -8,12 +8,13 @@ import { checksPerTickMax, patrolPerTickMax, retriesPerTickMax } from '../limits
 import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { type ControllerOptions, OperatorController } from '../operators/controller.js';
-import { isMerge } from '../operators/operator.js';
+import { isMerge, type OperatorPlan } from '../operators/operator.js';
 import { OperatorTable } from '../operators/operator_table.js';
 import { balanceLeaders } from './schedulers/balance_leaders.js';
 import { balanceReplicas } from './schedulers/balance_replicas.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 import { evictLeaders } from './schedulers/evict_leaders.js';
+import { type GroupingTask, ShardGrouping } from './schedulers/group_shards.js';
 import { hotShards } from './schedulers/hot_shards.js';
 import { relieveDisks } from './schedulers/relieve_disks.js';
 import { scatterKeyspaces } from './schedulers/scatter_keyspaces.js';
@@ -26,9 +27,11 @@ export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, Planni
   readonly logger: Logger;
   /** Returns why balancing is paused, or null if it is not. Repairs are never paused. */
   readonly balanceBlocker: () => BlockingReason | null;
+  /** If it is absent, existing shards are not moved into groups of stores. */
+  readonly grouping?: GroupingTask | undefined;
 }
 
-/** Repair schedulers run first. The balancing schedulers then run in the order listed. */
+/** Repair schedulers run first. The balancing schedulers then run in the order listed, and grouping last. */
 const repairSchedulers: readonly Scheduler[] = [evictLeaders, relieveDisks];
 const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders, hotShards, scatterKeyspaces];
 
@@ -52,10 +55,13 @@ export class Planner {
   /** The shards whose repair is throttled by a concurrency limit. */
   readonly #waiting = new Set<number>();
   readonly #cursors = new SchedulerCursors();
+  readonly #balanceSchedulers = [...balanceSchedulers];
   readonly #downStores = new Set<number>();
 
   constructor(options: PlannerOptions) {
     this.#options = options;
+    const grouping = options.grouping && new ShardGrouping(options.grouping);
+    if (grouping !== undefined) this.#balanceSchedulers.push((context) => grouping.schedule(context));
     this.table = new OperatorTable(options.sizes.restMs);
     this.controller = new OperatorController({
       ...options,
@@ -115,8 +121,8 @@ export class Planner {
     this.table.shardRemoved(shardId);
   }
 
-  /** Drives operators, then checks shards, up to the per-tick limits. */
-  tick(): void {
+  /** Drives operators, then checks shards, up to the per-tick limits and until the time is up. */
+  tick(isTimeUp = (): boolean => false): void {
     const { view } = this.#options;
     this.controller.tick();
     if (!view.isWarmedUp()) return;
@@ -127,24 +133,28 @@ export class Planner {
     const context = this.context();
     let left = checksPerTickMax;
     for (const shardId of this.#toCheck.keys()) {
-      if (left <= 0) break;
       this.#toCheck.delete(shardId);
       left -= this.#check(shardId, context);
+      if (left <= 0 || isTimeUp()) break;
     }
   }
 
   /** Runs one round of the schedulers. */
-  schedule(): void {
+  schedule(isTimeUp = (): boolean => false): void {
+    this.#cursors.isTimeUp = isTimeUp;
     if (!this.#options.view.isWarmedUp()) return;
     this.#run(repairSchedulers);
-    if (this.#options.balanceBlocker() === null) this.#run(balanceSchedulers);
+    if (this.#options.balanceBlocker() === null) this.#run(this.#balanceSchedulers);
   }
 
   #run(schedulers: readonly Scheduler[]): void {
+    let context: PlanningContext | null = null;
     for (const scheduler of schedulers) {
-      for (const plan of scheduler(this.context())) {
-        if (!this.controller.admit(plan).ok) return;
-      }
+      this.#cursors.refill();
+      const plans: readonly OperatorPlan[] = scheduler((context ??= this.context()));
+      if (!plans.every((plan) => this.controller.admit(plan).ok)) return;
+      // Building a context visits every store, so it is kept while nothing changes.
+      if (plans.length > 0) context = null;
     }
   }
 

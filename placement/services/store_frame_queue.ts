@@ -19,7 +19,10 @@ export class StoreFrameQueue {
   constructor(runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>) {
     const pause = (turns: number, untilMs: number, fn: () => void): void =>
       runtime.nextTurn(() => (turns === 1 || runtime.nowMs() >= untilMs ? fn() : pause(turns - 1, untilMs, fn)));
-    this.paced = new PacedWork({ nextTurn: (fn) => pause(turnsBetweenFrames, runtime.nowMs() + framePauseMsMax, fn) });
+    this.paced = new PacedWork({
+      nowMs: () => runtime.nowMs(),
+      nextTurn: (fn) => pause(turnsBetweenFrames, runtime.nowMs() + framePauseMsMax, fn),
+    });
   }
 
   /** Returns whether the stream may continue with a large frame. If not, `onAdmitted` is called later. */

@@ -544,8 +544,10 @@ export class ClusterView {
   hasShardReports(): boolean {
     if (!this.isWarmedUp()) return false;
     if (this.#firstReportAtMs === null) return true;
-    const isArriving = this.#now - this.#firstReportAtMs < firstReportsPauseMs || this.#backlogged.size > 0;
-    if (isArriving && this.ageMs < firstReportsWaitMs && this.census.reported < this.state.shards.size) return false;
+    const pauseMs = this.#now - this.#firstReportAtMs;
+    const isArriving = pauseMs < firstReportsPauseMs && this.ageMs < firstReportsWaitMs;
+    const isBehind = this.#backlogged.size > 0 && pauseMs < firstReportsWaitMs;
+    if ((isArriving || isBehind) && this.census.reported < this.state.shards.size) return false;
     this.#firstReportAtMs = null;
     return true;
   }

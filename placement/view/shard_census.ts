@@ -133,9 +133,9 @@ export class ShardCensus {
   }
 
   /** Notices changes of stores and keyspaces, and recounts one slice. That suffices in a small cluster. */
-  refresh(): void {
+  refresh(work = workPerTurnMax): void {
     this.#noticeKeyspaces(this.#noticeStores());
-    advance(this.recount(), workPerTurnMax);
+    advance(this.recount(), work);
   }
 
   /** Continues until the totals are complete. */

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { workPerTurnMax } from '../../placement/limits.js';
+import { sliceMsMax, workPerTurnMax } from '../../placement/limits.js';
 import { PacedWork, type Steps } from '../../placement/paced_work.js';
 import { ShardIndex } from '../../placement/state/shard_ranges.js';
 
 t.test('computations take turns, and each iteration of the event loop does a bounded amount of work', async (t) => {
   const turns: (() => void)[] = [];
-  const paced = new PacedWork({ nextTurn: (fn) => void turns.push(fn) });
+  const paced = new PacedWork({ nowMs: () => 0, nextTurn: (fn) => void turns.push(fn) });
   let done = '';
   function* work(name: string, steps: number): Steps<string> {
     for (let step = 0; step < steps; step++) {
@@ -28,6 +28,18 @@ t.test('computations take turns, and each iteration of the event loop does a bou
   }
   await t.rejects(paced.run(fail()), /rejected/);
   t.equal(await paced.run(work('c', 1)), 'c', 'later computations still run');
+});
+
+t.test('a slice of slow steps ends at its time limit', async (t) => {
+  const turns: (() => void)[] = [];
+  let nowMs = 0;
+  function* work(): Steps {
+    for (; ; yield 1) nowMs += sliceMsMax / 4;
+  }
+  new PacedWork({ nowMs: () => nowMs, nextTurn: (fn) => void turns.push(fn) }).start(work());
+  t.equal(nowMs, sliceMsMax);
+  turns.shift()?.();
+  t.equal(nowMs, 2 * sliceMsMax);
 });
 
 t.test('an iteration over an index continues after the index has changed', async (t) => {

@@ -3,7 +3,8 @@ import { must } from '../../src/base/assert.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { HeldReplica } from '../../src/gen/skerry/v1/placement.js';
-import { checksPerTickMax, waitingFramesMax, workPerTurnMax } from '../../placement/limits.js';
+import { checksPerTickMax, firstReportsWaitMs, waitingFramesMax, workPerTurnMax } from '../../placement/limits.js';
+import { furtherTest } from '../support/rounds.js';
 import { reasonOf } from './support/scripted_cluster.js';
 import { reportFrames, SeededCluster } from './support/seeded_cluster.js';
 
@@ -74,6 +75,20 @@ t.test('a slow leader takes full reports a few at a time, and heartbeats in betw
   t.equal(view.census.reported, 16);
 });
 
+t.test('a new leader does not balance while first reports are still waiting for it', async (t) => {
+  const cluster = await SeededCluster.start(3);
+  const { clock } = cluster.scripted.group;
+  const shards = cluster.addKeyspace('large', 3);
+  const sessions = cluster.storeIds.map((storeId) => cluster.connect(storeId));
+  slowDown(cluster, firstReportsWaitMs / 5);
+  for (const at of [0, 1, 2]) {
+    for (const frame of [large, large, large, ...reportFrames(shards, at + 1)]) sessions[0]?.send(frame);
+  }
+  await clock.advance(firstReportsWaitMs + 1_000);
+  t.equal(cluster.work.view.census.reported, 1);
+  t.notOk(cluster.work.view.hasShardReports());
+});
+
 t.test('a store is not overdue while first frames wait for a new leader', async (t) => {
   const cluster = await SeededCluster.start(40);
   const { clock } = cluster.scripted.group;
@@ -90,7 +105,7 @@ t.test('a store is not overdue while first frames wait for a new leader', async 
   t.equal(view.storeState(cluster.member.state.stores.find(1)), StoreState.DISCONNECTED);
 });
 
-t.test('a report that needs an operator does not queue behind the first reports of other shards', async (t) => {
+furtherTest(t, 'a report that needs an operator does not queue behind the first reports of other shards', async (t) => {
   const cluster = await SeededCluster.start(3);
   const { clock } = cluster.scripted.group;
   const shards = cluster.addKeyspace('large', 2 * checksPerTickMax + 4);

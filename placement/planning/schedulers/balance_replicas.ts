@@ -72,9 +72,11 @@ function nextMove(
   const stores = [...context.loads.values()].filter((load) => load.store.state === 'up');
   const targetScore = fairShare(stores, storeUsage);
   const sources = stores
-    .filter((l) => view.isConnected(l.store.storeId))
+    .filter((l) => l.outgoing < limits.movesPerStore && view.isConnected(l.store.storeId))
     .sort((a, b) => replicaScore(b) - replicaScore(a));
-  const targets = stores.filter((l) => l.acceptsReplicas).sort((a, b) => replicaScore(a) - replicaScore(b));
+  const targets = stores
+    .filter((l) => l.incoming < limits.movesPerStore && l.acceptsReplicas)
+    .sort((a, b) => replicaScore(a) - replicaScore(b));
   for (const source of sources) {
     if (context.cursors.isExhausted) break;
     const eligible: StoreLoad[] = [];

@@ -11,7 +11,7 @@ export type Scheduler = (context: PlanningContext) => readonly OperatorPlan[];
  * the next one is planned. `plannedShardIds` holds the shards that already have a plan in this round.
  */
 export function planRound(
-  { loads, view }: PlanningContext,
+  { loads, view, cursors }: PlanningContext,
   nextPlan: (plannedShardIds: ReadonlySet<number>) => OperatorPlan | null,
 ): OperatorPlan[] {
   const plans: OperatorPlan[] = [];
@@ -22,6 +22,7 @@ export function planRound(
     plans.push(plan);
     plannedShardIds.add(plan.shardId);
     addInFlight(loads, view, plan);
+    if (cursors.isTimeUp()) break;
   }
   return plans;
 }
