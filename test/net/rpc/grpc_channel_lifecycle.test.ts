@@ -178,9 +178,10 @@ t.test('a stream waits for a silent server while that is worthwhile, up to a lim
     const closed = openStream(channel);
     silence();
     timers.advance(pingIntervalMs);
-    for (waitedMs = -pingTimeoutMs; timers.pending.size > 0; await nextTurn()) {
+    for (waitedMs = -pingTimeoutMs; timers.pending.size > 0;) {
       waitedMs += pingTimeoutMs;
       timers.advance(pingTimeoutMs);
+      await nextTurn();
     }
     t.equal(waitedMs, Math.min(worthMs, slowPingMsMax));
     t.match(await closed, /no response to a ping/);

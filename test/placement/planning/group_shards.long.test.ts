@@ -68,8 +68,10 @@ t.test('grouping yields to repairs, pauses, limits and manual moves', async (t) 
   const arrivals = cluster.arrivals.get(shard.shardId);
   cluster.balancing = true;
   let most = 0;
-  for (let tick = 0; tick < 40; tick++, cluster.run(1))
+  for (let tick = 0; tick < 40; tick++) {
+    cluster.run(1);
     most = Math.max(most, running().filter((kind) => kind === 'group-replica').length);
+  }
   t.equal(most, 2, 'a second swap would exceed the limit');
   cluster.kill(12);
   const killedAtMs = cluster.nowMs;
