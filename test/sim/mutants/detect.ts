@@ -40,7 +40,11 @@ function detectInSimulator(name: string, flags: readonly string[], args: readonl
 
 function detect(name: string, command: readonly string[], failure: RegExp): Promise<Detection> {
   const { args, env } = plant(name);
-  const child = spawn(process.execPath, [...args, ...command], { stdio: ['ignore', 'pipe', 'pipe'], env });
+  // The test that detects a mutant may belong to the further rounds.
+  const child = spawn(process.execPath, [...args, ...command], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    env: { ...env, ALL_ROUNDS: '1' },
+  });
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += chunk.toString()));
   return new Promise((resolve, reject) => {
