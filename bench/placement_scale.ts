@@ -114,7 +114,8 @@ async function call<Request extends object, Reply extends { error: TypedError | 
   method: RpcMethod<Request, Reply> & { readonly requestDeserialize: (bytes: Buffer) => Request },
   part: Partial<Request>,
 ): Promise<void> {
-  const channel = dialGrpc(runtime)(cluster.leader.address);
+  // A stall is measured, so it must not end the run.
+  const channel = dialGrpc(runtime, null, 'ping', () => Promise.resolve(true))(cluster.leader.address);
   try {
     // On a busy machine, a new connection can outlast one attempt.
     for (let left = 30; left > 0 && (await channel.connected(callTimeoutMs)) !== null; left--) await sleep(100);
