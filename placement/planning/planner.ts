@@ -1,4 +1,5 @@
 import type { Logger } from '../../src/base/logger.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { PlanningContext } from './planning_context.js';
 import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
@@ -105,8 +106,20 @@ export class Planner {
    */
   shardReported(shardId: number, isRoutine: boolean): void {
     this.controller.shardChanged(shardId);
-    if (isRoutine && this.#toCheck.size >= checksPerTickMax && !this.blocked.has(shardId)) return;
+    if (isRoutine && this.#toCheck.size >= checksPerTickMax && this.#looksHealthy(shardId)) return;
     if (this.table.onShard(shardId) === undefined) this.#toCheck.set(shardId, true);
+  }
+
+  /** A cheap part of the checks: the shard has just its keyspace's voters, on stores that are up. */
+  #looksHealthy(shardId: number): boolean {
+    const { shards, keyspaces, stores } = this.#options.view.state;
+    const shard = shards.get(shardId);
+    if (shard === undefined) return true;
+    return (
+      !this.blocked.has(shardId) &&
+      shard.replicas.length === keyspaces.get(shard.keyspaceId)?.replicaCount &&
+      shard.replicas.every(({ role, storeId }) => role === ReplicaRole.VOTER && stores.get(storeId)?.state === 'up')
+    );
   }
 
   /** Called when a store's state has changed. Its shards are checked without waiting for the patrol. */
@@ -135,7 +148,10 @@ export class Planner {
     for (const shardId of this.#toCheck.keys()) {
       this.#toCheck.delete(shardId);
       left -= this.#check(shardId, context);
-      if (left <= 0 || isTimeUp()) break;
+      if (left > 0 && !isTimeUp()) continue;
+      // Throttled repairs return at every tick, and would otherwise keep their range at the front.
+      this.#toCheck.moveRangeToEnd(shardId);
+      break;
     }
   }
 

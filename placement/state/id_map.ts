@@ -35,6 +35,14 @@ export class IdMap<T> {
     return true;
   }
 
+  /** Moves the range of an id behind all others, so that a map can serve as a fair queue. */
+  moveRangeToEnd(id: number): void {
+    const segment = this.#segments.get(segmentOf(id));
+    if (segment === undefined) return;
+    this.#segments.delete(segmentOf(id));
+    this.#segments.set(segmentOf(id), segment);
+  }
+
   *keys(): IterableIterator<number> {
     for (const segment of this.#segments.values()) yield* segment.keys();
   }
