@@ -36,7 +36,6 @@ const workloads: Readonly<Record<string, string>> = {
   backup: 'backup throughput and its effect on puts',
   soak: 'memory, latency and disk usage over time',
   embedded: 'open() compared with the smallest cluster, classic-level and better-sqlite3',
-  engine: 'the storage engine in isolation',
   bindings: 'a comparison of the two production RocksDB bindings',
   placement_scale: 'the stalls of placement with 500 modelled stores and 1,000,000 shards',
   scheduling: 'the data that the planner copies when stores and zones come and go, and how it spreads load',
