@@ -85,8 +85,8 @@ export function abortedError(cause: unknown): SkerryError {
   return new SkerryError('ABORTED', 'aborted by the caller', { cause });
 }
 
-export function closedError(): SkerryError {
-  return new SkerryError('CLIENT_CLOSED', 'the client was closed');
+export function closedError(message = 'the client was closed'): SkerryError {
+  return new SkerryError('CLIENT_CLOSED', message);
 }
 
 /** Flattens the detail of an error reply into a record for SkerryError.details. */

@@ -165,8 +165,9 @@ async function cutPower(t: Test, disk: LoopDisk): Promise<void> {
   }
   t.ok(writers.failures.length >= cuts * 2 * lanes, 'the calls have failed');
   t.strictSame(
-    writers.failures.filter((line) => !/^failed (CLIENT_CLOSED|UNDETERMINED) /.test(line)),
+    writers.failures.filter((line) => !/^failed (CLIENT_CLOSED .*application\/data|UNDETERMINED )/.test(line)),
     [],
+    'each failure names the database',
   );
   t.comment([...new Set(writers.failures)].join('\n'));
 }

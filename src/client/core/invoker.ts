@@ -53,7 +53,7 @@ export class Invoker implements CallTarget {
   }
 
   close(message?: string): void {
-    this.#runner?.close();
+    this.#runner?.close(message);
     this.#binding.close(message);
   }
 

@@ -276,7 +276,7 @@ export class KeyspaceClient {
 
   /** Unfinished and later calls fail with CLIENT_CLOSED, and with `message` if it is given. */
   close(message?: string): void {
-    void this.history.closeSnapshots();
+    void this.history.closeSnapshots(message);
     this.#calls.close(message);
     this.released ??= this.onClose?.();
   }

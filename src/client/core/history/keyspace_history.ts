@@ -171,8 +171,8 @@ export class KeyspaceHistory {
   }
 
   /** @internal Releases the open snapshots, because the client is closing. */
-  async closeSnapshots(): Promise<void> {
-    await Promise.all([...this.#snapshots].map((snapshot) => snapshot.close(closedError())));
+  async closeSnapshots(message?: string): Promise<void> {
+    await Promise.all([...this.#snapshots].map((snapshot) => snapshot.close(closedError(message))));
   }
 
   #statuses(limits: HistoryCallLimits): Promise<HistoryResult[]> {

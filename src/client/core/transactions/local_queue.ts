@@ -81,8 +81,8 @@ export class LocalQueue {
     return this.#queue.readers(name);
   }
 
-  close(): void {
-    const error = closedError();
+  close(message?: string): void {
+    const error = closedError(message);
     for (const waiter of [...this.#waiters].reverse()) this.#fail(waiter, error);
   }
 

@@ -153,10 +153,10 @@ export class TransactionRunner {
     this.#callbacks.checkWrite(writes.map((write) => this.core.encodedKey(keyOf(write)).toString('latin1')));
   }
 
-  close(): void {
-    this.#local.close();
+  close(message?: string): void {
+    this.#local.close(message);
     this.turns.close();
-    this.#callbacks.close();
+    this.#callbacks.close(message);
   }
 
   async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {

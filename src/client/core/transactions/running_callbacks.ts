@@ -44,6 +44,7 @@ export class RunningCallbacks {
   /** Runs only while there are callbacks. */
   #timer: TimerHandle | null = null;
   #isClosed = false;
+  #closeMessage: string | undefined;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -60,7 +61,7 @@ export class RunningCallbacks {
     history: CallbackHistory,
     { deadlineMs, signal }: Pick<BatchContext, 'deadlineMs' | 'signal'>,
   ): Promise<T> {
-    if (this.#isClosed) throw closedError();
+    if (this.#isClosed) throw closedError(this.#closeMessage);
     if (signal?.aborted === true) throw abortedError(signal.reason);
     const call = async (): Promise<T> => {
       const value = await body(attempt);
@@ -106,9 +107,10 @@ export class RunningCallbacks {
     }
   }
 
-  close(): void {
+  close(message?: string): void {
     this.#isClosed = true;
-    for (const callback of this.#running.values()) callback.reject(closedError());
+    this.#closeMessage = message;
+    for (const callback of this.#running.values()) callback.reject(closedError(message));
   }
 
   #add(callback: Callback, signal: AbortSignal | undefined): void {
