@@ -60,7 +60,7 @@ export const nightlyParts = {
   },
   embedded: {
     subject: 'the embedded database: its host process, takeovers, power cuts and growth',
-    files: ['embedded/guest.', 'embedded/takeover.', 'embedded/growth.'],
+    files: ['embedded/guest.', 'embedded/takeover.', 'embedded/growth.', 'embedded/mishaps.'],
   },
   tools: {
     subject: 'the benchmarks, the playground and the dashboard',

@@ -1,6 +1,12 @@
 import { closeSync, fchmodSync, fstatSync, openSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { DirectoryInUseError, type DirectoryLock, lockStoreDirectory } from '../base/locks/directory_lock.js';
+import {
+  DirectoryInUseError,
+  type DirectoryLock,
+  findDirectoryHolder,
+  lockEmbeddedDirectory,
+} from '../base/locks/directory_lock.js';
+import { LockAttemptError } from '../base/locks/kernel_lock.js';
 import { libraryRuntime } from '../base/node_runtime.js';
 import { realTimers } from '../base/real_time.js';
 import { type Runtime, sleep } from '../base/runtime.js';
@@ -17,7 +23,7 @@ import {
   prepareLayout,
   replacedError,
 } from './layout.js';
-import { ownerPollMs, socketPathBytesMax, takeoverRetryMs } from './limits.js';
+import { openTimeoutMsDefault, ownerPollMs, socketPathBytesMax, takeoverRetryMs } from './limits.js';
 import { Owner, type OwnerSettings, releaseLock } from './owner.js';
 import { SocketChannel } from './sockets/socket_channel.js';
 
@@ -33,6 +39,10 @@ export interface EmbeddedHandle {
   readonly connection: { readonly placement: string; readonly dial: Dial; readonly runtime: Runtime };
   /** Resolves if the database fails. It then stays unusable through this handle. */
   readonly failed: Promise<SkerryError>;
+  /** How long a client may take to connect. A paused owner accepts connections, but does not respond. */
+  readonly connectTimeoutMs: number;
+  /** Returns the error of a client that could not connect, in the terms of a directory. */
+  explain(error: unknown): unknown;
   /** The last release stops the servers, if this thread owns them. It is idempotent. */
   release(): Promise<void>;
 }
@@ -42,7 +52,7 @@ export interface EmbeddedHandle {
  * @throws SkerryError FAILED_PRECONDITION
  */
 export async function attach(directory: string, timeoutMs: number): Promise<EmbeddedHandle> {
-  const { attachment, handle } = await useAttachment(resolve(directory)).catch((error: unknown) => {
+  const { attachment, handle } = await useAttachment(resolve(directory), timeoutMs).catch((error: unknown) => {
     throw toSkerryError(error, resolve(directory));
   });
   try {
@@ -54,7 +64,10 @@ export async function attach(directory: string, timeoutMs: number): Promise<Embe
   }
 }
 
-async function useAttachment(path: string): Promise<{ attachment: Attachment; handle: EmbeddedHandle }> {
+async function useAttachment(
+  path: string,
+  timeoutMs: number,
+): Promise<{ attachment: Attachment; handle: EmbeddedHandle }> {
   if (process.platform === 'win32') {
     const message = 'no RocksDB binding is supported on Windows: use WSL, or use connect() with a cluster';
     throw new DatabaseUnusableError('ENGINE_UNSUPPORTED', message);
@@ -63,7 +76,7 @@ async function useAttachment(path: string): Promise<{ attachment: Attachment; ha
     prepareLayout(path);
     const root = realpathSync(path);
     const attachment = attachments.get(root) ?? new Attachment(root);
-    if (attachment.isUsable()) return { attachment, handle: attachment.use() };
+    if (attachment.isUsable()) return { attachment, handle: attachment.use(timeoutMs) };
     await attachment.stop();
   }
 }
@@ -82,6 +95,8 @@ class Attachment {
   #failure: SkerryError | null = null;
   #stopping: Promise<void> | null = null;
   #nextAttemptMs = 0;
+  /** Why the last attempt could not find out whether the directory is locked. */
+  #attemptFailure: SkerryError | null = null;
   #wasServed = false;
 
   constructor(root: string) {
@@ -113,7 +128,7 @@ class Attachment {
     return this.#stopping === null;
   }
 
-  use(): EmbeddedHandle {
+  use(timeoutMs: number): EmbeddedHandle {
     let onFailure: (error: SkerryError) => void = () => undefined;
     const failed = new Promise<SkerryError>((resolve) => (onFailure = resolve));
     this.#users.add(onFailure);
@@ -121,7 +136,18 @@ class Attachment {
       this.#users.delete(onFailure);
       if (this.#users.size === 0) await this.stop();
     };
-    return { connection: { placement: embeddedAddresses.placement, dial: this.#dial, runtime }, failed, release };
+    const isOwner = (): boolean => this.#owner !== null;
+    const isSilence = (error: unknown): boolean =>
+      error instanceof SkerryError && error.code === 'PLACEMENT_UNAVAILABLE' && !isOwner();
+    return {
+      connection: { placement: embeddedAddresses.placement, dial: this.#dial, runtime },
+      failed,
+      get connectTimeoutMs() {
+        return isOwner() ? Math.max(timeoutMs, openTimeoutMsDefault) : timeoutMs;
+      },
+      explain: (error) => (isSilence(error) ? unservedError(this.#settings.root) : error),
+      release,
+    };
   }
 
   /** The time limit applies only to another owner, because this thread learns if its own servers fail. */
@@ -133,16 +159,14 @@ class Attachment {
         await this.#owner?.started;
         if (this.#failure !== null) throw this.#failure;
         if ((await channel.connected(timeoutMs)) === null) return;
+        if (this.#attemptFailure !== null) throw this.#attemptFailure;
         if (this.#owner === null && runtime.nowMs() >= deadlineMs) break;
         await sleep(runtime, ownerPollMs);
       }
     } finally {
       channel.close();
     }
-    const { root } = this.#settings;
-    const problem = `another process has locked ${root}, but has not served it for ${timeoutMs} ms`;
-    const message = `${problem}: stop the process whose id is in ${root}/lock, or raise connectTimeoutMs`;
-    throw toSkerryError(new DatabaseUnusableError('DIRECTORY_IN_USE', message), root);
+    throw unservedError(this.#settings.root);
   }
 
   stop(): Promise<void> {
@@ -164,25 +188,28 @@ class Attachment {
   #tryToOwn(): void {
     if (this.#owner !== null || runtime.nowMs() < this.#nextAttemptMs) return;
     let lock: DirectoryLock | null = null;
+    this.#attemptFailure = null;
     try {
       if (!this.isUsable()) return;
       lock = this.#lock();
-      this.#nextAttemptMs = runtime.nowMs() + takeoverRetryMs;
       if (lock === null) return;
       checkUser(this.#settings.root);
       rmSync(findPaths(this.#settings.root).served, { force: true });
       this.#owner = new Owner(this.#settings, lock, (error) => this.#fail(error));
     } catch (error) {
       if (lock !== null) releaseLock(lock);
-      this.#fail(error);
+      // Another owner may be healthy, so the clients continue, and their next failure causes another attempt.
+      if (isInconclusive(error)) this.#attemptFailure = toSkerryError(error, this.#settings.root);
+      else this.#fail(error);
     }
+    this.#nextAttemptMs = runtime.nowMs() + takeoverRetryMs;
   }
 
   /** Returns null if another process has the lock. @throws DatabaseUnusableError if that is `skerry serve` */
   #lock(): DirectoryLock | null {
     const { root } = this.#settings;
     try {
-      return lockStoreDirectory(root);
+      return lockEmbeddedDirectory(root);
     } catch (error) {
       if (!(error instanceof DirectoryInUseError)) throw error;
     }
@@ -204,6 +231,21 @@ class Attachment {
   }
 }
 
+/** Whether this process lacks something that it needs to try the lock, while the directory may be intact. */
+function isInconclusive(error: unknown): boolean {
+  return (
+    error instanceof LockAttemptError || ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM'].some((code) => hasCode(error, code))
+  );
+}
+
+function unservedError(root: string): SkerryError {
+  const pid = findDirectoryHolder(root);
+  const holder = pid === null ? 'another process' : `process ${pid}`;
+  const problem = `${holder} has locked ${root}, but has not responded in time`;
+  const message = `${problem}: resume or stop that process, or raise connectTimeoutMs or --timeout`;
+  return toSkerryError(new DatabaseUnusableError('DIRECTORY_IN_USE', message), root);
+}
+
 function readServedAddress(root: string): string | null {
   try {
     return readFileSync(findPaths(root).served, 'utf8').trim();
@@ -214,11 +256,13 @@ function readServedAddress(root: string): string | null {
 }
 
 function toSkerryError(cause: unknown, root: string): SkerryError {
-  const remedy = 'use a directory on a local disk that this user can write to';
+  const remedy = isInconclusive(cause)
+    ? 'remove the cause, and try again'
+    : 'use a directory on a local disk that this user can write to';
   const { reason, message } =
     cause instanceof DatabaseUnusableError
       ? cause
       : { reason: 'DIRECTORY_UNUSABLE', message: `cannot open ${root} (${errorMessage(cause)}): ${remedy}` };
-  const retryable = reason === 'DIRECTORY_IN_USE';
+  const retryable = reason === 'DIRECTORY_IN_USE' || isInconclusive(cause);
   return new SkerryError('FAILED_PRECONDITION', message, { cause, retryable, details: { reason } });
 }

@@ -3,7 +3,6 @@ import { parentPort, workerData } from 'node:worker_threads';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
 import { placementConfigSchema } from '../../placement/placement_config.js';
 import { storeConfigSchema } from '../../store/store_config.js';
-import { readStoreIdentity } from '../../store/store_directory.js';
 import { must } from '../base/assert.js';
 import { DirectoryInUseError } from '../base/locks/directory_lock.js';
 import { silentLogger } from '../base/logger.js';
@@ -16,7 +15,7 @@ import { createIdleRuntime } from './idle_runtime.js';
 import { DatabaseUnusableError, embeddedAddresses, findPaths, identifyDirectory, replacedError } from './layout.js';
 import { directoryCheckMs, serverLockWaitMs, storeSizes, takeoverRetryMs } from './limits.js';
 import type { ThreadReport, OwnerSettings } from './owner.js';
-import { ServerPair } from './server_pair.js';
+import { describeServeCommand, ServerPair } from './server_pair.js';
 import { createSocketNetwork } from './sockets/socket_network.js';
 
 const port = must(parentPort, 'the thread has a parent');
@@ -57,15 +56,10 @@ function isLocked(error: unknown): boolean {
 
 /** Rejects a directory whose cluster has other servers, which may have newer data. */
 function checkAlone(member: PlacementMember): void {
-  const ownId = readStoreIdentity(paths.store)?.directoryId;
-  const stores = member.state.stores.withoutTombstones();
-  const members = member.members().filter(({ memberId }) => memberId !== member.options.memberId);
-  if (members.length === 0 && stores.every((store) => store.directoryId === ownId)) return;
-  if (members.length === 0 && stores.length === 1 && ownId === undefined) {
-    throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `the data in ${paths.store} is missing: restore a backup`);
-  }
+  const command = describeServeCommand(root, member);
+  if (command === null) return;
   const addresses = member.state.members.all().map(({ address }) => `'${address}'`);
-  const remedy = `run \`skerry serve ${root}\`, and call connect({ placement: [${addresses.join(', ')}] })`;
+  const remedy = `run ${command}, and call connect({ placement: [${addresses.join(', ')}] })`;
   throw new DatabaseUnusableError('JOINED_CLUSTER', `${root} has joined a cluster: ${remedy} instead of open()`);
 }
 

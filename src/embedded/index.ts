@@ -74,6 +74,7 @@ export async function open<T = unknown>(directory: string | URL, options: OpenOp
   void database.failed.then((error) => {
     for (const consumer of scope.consumers) consumer.fail(error);
     client.close(error.message);
+    scope.leases.fail(error);
   });
   return new Kv(scope);
 }
@@ -83,7 +84,7 @@ async function connectTo(
   database: EmbeddedHandle,
   options: Omit<KeyspaceOptions, 'placement'>,
 ): Promise<KeyspaceClient> {
-  const opening = openKeyspace({ ...options, ...database.connection });
+  const opening = openKeyspace({ ...options, ...database.connection, connectTimeoutMs: database.connectTimeoutMs });
   try {
     const first = await Promise.race([opening, database.failed]);
     if (!(first instanceof SkerryError)) return first;
@@ -95,7 +96,7 @@ async function connectTo(
     throw first;
   } catch (error) {
     await database.release();
-    throw error;
+    throw database.explain(error);
   }
 }
 
@@ -107,6 +108,10 @@ function toPath(directory: unknown): string {
   if (directory === ':memory:' || /^\w+:\/\//.test(directory)) {
     const remedy = 'use skerry/testing for a database in memory, and connect() for a cluster';
     throw invalidArgument('directory', 'NOT_A_PATH', `"${directory}" is not the path of a directory: ${remedy}`);
+  }
+  if (/^~(\/|$)/.test(directory)) {
+    const message = `only a shell expands the ~ in "${directory}": build the path with homedir() of node:os`;
+    throw invalidArgument('directory', 'NOT_A_PATH', message);
   }
   return directory;
 }

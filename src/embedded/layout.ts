@@ -8,8 +8,19 @@
  *       placement.sock, store.sock    the sockets of an embedded owner
  *       served                        the address of placement, while `skerry serve` is the owner
  */
-import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, readdirSync, statSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
+import { hasCode } from '../base/thrown.js';
 
 /** The addresses that the servers record for themselves. The reserved domain never resolves. */
 export const embeddedAddresses = {
@@ -52,18 +63,58 @@ export function isDatabase(root: string): boolean {
   return existsSync(join(findPaths(root).placement, 'identity.json'));
 }
 
-/** Entries that a directory may have before its first owner has written an identity. */
-const earlyEntry = /^(run|placement|store|lock|lost\+found|\..*)$/;
+/** Entries that file systems and tools leave in an empty directory. The servers never touch them. */
+const ignoredEntry = /^(lost\+found|\..*)$/;
+
+/**
+ * Whether a first owner can have left this entry before it wrote an identity. The name is not enough, because
+ * an owner replaces `lock`, deletes files in `store`, and changes the mode of `run`.
+ */
+function isEarlyEntry(root: string, name: string): boolean {
+  const path = join(root, name);
+  const { placement, store, run } = findPaths(root);
+  // With this file, the directory has lost its placement member, which the servers report.
+  const hasStore = existsSync(join(store, 'identity'));
+  const holdsOnly = (allowed?: string): boolean =>
+    statSync(path).isDirectory() &&
+    (hasStore || readdirSync(path).every((entry) => entry === allowed || ignoredEntry.test(entry)));
+  switch (name) {
+    case 'run':
+      return holdsOnly('served') && (hasStore || (statSync(path).mode & 0o077) === 0);
+    case 'placement':
+      return holdsOnly('identity.json.new');
+    case 'store':
+      return holdsOnly();
+    case 'lock':
+      return [run, placement, store].every((one) => existsSync(one)) && mayBePidFile(path);
+    default:
+      return ignoredEntry.test(name);
+  }
+}
+
+/** Its owner may be writing or removing the file right now. */
+function mayBePidFile(path: string): boolean {
+  try {
+    return lstatSync(path).isFile() && /^(\d+ \w+( flock)?\n)?$/.test(readFileSync(path, 'utf8'));
+  } catch (error) {
+    if (hasCode(error, 'ENOENT')) return true;
+    throw error;
+  }
+}
 
 /** Creates the directories that are missing, durably. It needs no lock. @throws DatabaseUnusableError */
 export function prepareLayout(root: string): void {
   const firstCreated = mkdirSync(root, { recursive: true, mode: 0o700 });
-  const foreign = isDatabase(root) ? undefined : readdirSync(root).find((name) => !earlyEntry.test(name));
-  if (foreign !== undefined) {
+  const foreign = isDatabase(root) ? undefined : readdirSync(root).find((name) => !isEarlyEntry(root, name));
+  // Another process may have created the database meanwhile.
+  if (foreign !== undefined && !isDatabase(root)) {
     const problem = `${root} is not an embedded database, and is not empty (it contains ${foreign})`;
     throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${problem}: use a new or empty directory`);
   }
   const { placement, store, run } = findPaths(root);
+  if (lstatSync(run, { throwIfNoEntry: false })?.isDirectory() === false) {
+    throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${run} must be a directory, and not a link: remove it`);
+  }
   const missing = [run, placement, store].filter((path) => !existsSync(path));
   if (missing.length === 0) return;
   checkUser(root);

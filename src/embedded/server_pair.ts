@@ -1,17 +1,46 @@
 import { randomInt } from 'node:crypto';
+import type { PlacementMember } from '../../placement/group/placement_member.js';
 import type { PlacementConfig } from '../../placement/placement_config.js';
 import { PlacementServer, type PlacementServerOptions } from '../../placement/placement_server.js';
 import type { StoreConfig } from '../../store/store_config.js';
 import { readStoreIdentity } from '../../store/store_directory.js';
 import { StoreServer } from '../../store/store_server.js';
 import { must } from '../base/assert.js';
-import { DatabaseUnusableError, isDatabase } from './layout.js';
+import { DatabaseUnusableError, findPaths, isDatabase } from './layout.js';
 
 export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'isSeed' | 'newTransportId'> {
   readonly root: string;
   readonly placement: PlacementConfig;
   /** The store gets the address of placement once that is bound. */
   readonly store: StoreConfig;
+}
+
+/**
+ * Says how to serve a directory at the addresses that the other servers of its cluster know. Returns null if
+ * there are no other servers.
+ * @throws DatabaseUnusableError if the directory has lost its store
+ */
+export function describeServeCommand(root: string, member: PlacementMember): string | null {
+  const { state, options } = member;
+  const storePath = findPaths(root).store;
+  const ownId = readStoreIdentity(storePath)?.directoryId;
+  const stores = state.stores.withoutTombstones();
+  const isSoleMember = member.members().every(({ memberId }) => memberId === options.memberId);
+  if (isSoleMember && stores.every((store) => store.directoryId === ownId)) return null;
+  if (isSoleMember && stores.length === 1 && ownId === undefined) {
+    throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `the data in ${storePath} is missing: restore a backup`);
+  }
+  const own = stores.find((store) => store.directoryId === ownId);
+  const flags = Object.entries({
+    address: state.members.get(options.memberId)?.address,
+    'store-address': own?.address,
+    labels: own?.labels.map(({ key, value }) => `${key}=${value}`).join(','),
+  }).flatMap(([name, value = '']) => (value === '' ? [] : [`--${name}`, quote(value)]));
+  return `\`skerry serve ${[quote(root), ...flags].join(' ')}\`, with --certificates or --insecure as before`;
+}
+
+function quote(word: string): string {
+  return /^[\w/.:=,-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
 /** The placement member and the store of one directory. The caller holds the lock of that directory. */

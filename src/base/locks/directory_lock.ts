@@ -8,7 +8,7 @@
  */
 import { closeSync, existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { hasRecordLock, type LockMode, tryLock } from './kernel_lock.js';
+import { hasRecordLock, LockAttemptError, type LockMode, tryLock } from './kernel_lock.js';
 import { createPidFile, readPidFile } from './pid_file.js';
 
 const storePidFile = 'lock';
@@ -49,6 +49,16 @@ export function lockStoreDirectory(directory: string): DirectoryLock {
 }
 
 /**
+ * Like lockStoreDirectory(), but never relies on the pid file alone. That file cannot decide between
+ * processes that take over at the same moment, and it outlives a thread that ends before its process.
+ * @throws DirectoryInUseError, LockAttemptError
+ */
+export function lockEmbeddedDirectory(directory: string): DirectoryLock {
+  const paths = { ...findLockPaths(directory), needsKernelLock: true };
+  return withPidFile(acquire(directory, 'exclusive', paths), directory, paths.pidFile);
+}
+
+/**
  * Keeps other supervisors out. It locks a file, because one of the stores may lock the directory itself. That
  * file is never deleted, or two supervisors could lock different files of the same name.
  * @throws DirectoryInUseError
@@ -68,6 +78,7 @@ interface LockPaths {
   readonly target: string;
   readonly pidFile: string;
   readonly engineLocks: readonly string[];
+  readonly needsKernelLock?: boolean;
 }
 
 class HeldLock implements DirectoryLock {
@@ -92,10 +103,12 @@ class HeldLock implements DirectoryLock {
   }
 }
 
-function acquire(directory: string, mode: LockMode, { target, pidFile, engineLocks }: LockPaths): HeldLock {
+function acquire(directory: string, mode: LockMode, paths: LockPaths): HeldLock {
+  const { target, pidFile, engineLocks, needsKernelLock = false } = paths;
   const attempt = tryLock(target, mode);
   if (attempt.kind === 'busy') throw new DirectoryInUseError(directory, readPidFile(pidFile)?.pid);
   if (attempt.kind === 'unsupported') {
+    if (needsKernelLock) throw new LockAttemptError(`cannot lock ${directory}: ${attempt.reason}`);
     process.emitWarning(`cannot lock ${directory} against programs in other containers: ${attempt.reason}`);
   }
   const lock = new HeldLock(attempt.kind === 'acquired' ? attempt.descriptor : null);

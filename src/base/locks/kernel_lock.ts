@@ -14,6 +14,9 @@ export type LockAttempt =
   | { readonly kind: 'busy' }
   | { readonly kind: 'unsupported'; readonly reason: string };
 
+/** It is unknown whether the lock is free, because the attempt could not be made. */
+export class LockAttemptError extends Error {}
+
 /** O_SHLOCK and O_EXLOCK, with which open(2) takes the lock on macOS. Node.js does not export them. */
 const darwinLockFlags = { shared: 0x10, exclusive: 0x20 } as const;
 
@@ -32,7 +35,8 @@ export function tryLock(path: string, mode: LockMode): LockAttempt {
   if (hasCode(error, 'ENOENT')) return { kind: 'unsupported', reason: 'flock is not installed (package util-linux)' };
   // A missing program also fails like this if the PATH has a directory that this user cannot search.
   if (hasCode(error, 'EACCES')) return { kind: 'unsupported', reason: 'flock is missing or cannot be executed' };
-  if (status === null) throw new Error(`cannot lock ${path}: ${error?.message ?? `flock received ${signal}`}`);
+  if (status === null)
+    throw new LockAttemptError(`cannot lock ${path}: ${error?.message ?? `flock received ${signal}`}`);
   // BusyBox also exits with 1 after an error, but then prints it.
   return status === 1 && stderr === '' ? { kind: 'busy' } : { kind: 'unsupported', reason: stderr.trim() };
 }

@@ -21,8 +21,8 @@ export async function openKeyspace(
   } catch (error) {
     if (!isError(error, 'KEYSPACE_NOT_FOUND')) throw error;
   }
-  const { placement, tls, dial, runtime, token, clusterId, keyspace } = options;
-  const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId });
+  const { placement, tls, dial, runtime, token, clusterId, keyspace, connectTimeoutMs: timeoutMs } = options;
+  const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId, timeoutMs });
   try {
     await admin.createKeyspace(keyspace, { ...shape, wait: true });
   } catch (error) {

@@ -38,7 +38,7 @@ export interface Scope extends LeaseHost {
   readonly values: ValueCodec;
   /** The default timeout of a call. */
   readonly timeoutMs: number;
-  /** The running queue consumers, which close() aborts. */
+  /** The running queue consumers, which close() aborts. fail() reports the loss of the database. */
   readonly consumers: Set<{ abort(): void; fail(error: unknown): void }>;
 }
 

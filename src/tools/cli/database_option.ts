@@ -13,7 +13,7 @@ const standaloneCommands = /^(serve|playground|cert|store (inspect|salvage)|reco
  * Attaches to the embedded database that `--database` names, as open() does, and gives its connection to the
  * commands. Returns null if the command uses a cluster. A flag takes precedence over a variable.
  */
-export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle, 'release'> | null> {
+export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle, 'explain' | 'release'> | null> {
   const { database = '', placement = '' } = root.opts<CommonOptions>();
   if (database === '' || standaloneCommands.test(root.args.join(' '))) return null;
   const isFlag = (name: string): boolean => root.getOptionValueSource(name) === 'cli';

@@ -90,16 +90,19 @@ export async function main(args: readonly string[]): Promise<void> {
     process.exit(exitCodes.failure);
   });
   let release = (): Promise<void> => Promise.resolve();
+  let explain = (error: unknown): unknown => error;
   try {
     const root = await program(json, args[0]);
     root.hook('preAction', async () => {
       const database = await attachDatabase(root);
-      if (database !== null) release = () => database.release();
+      if (database === null) return;
+      release = () => database.release();
+      explain = (error) => database.explain(error);
     });
     await root.parseAsync(args, { from: 'user' });
   } catch (error) {
     if (!(error instanceof CommanderError)) {
-      printError(error);
+      printError(explain(error));
       process.exitCode = chooseExitCode(error);
       return;
     }

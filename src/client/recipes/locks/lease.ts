@@ -32,8 +32,17 @@ interface LeasedEntry {
 export class OpenLeases extends Set<Lease> {
   /** True once the client is closing. No new lease can then be created. */
   isClosed = false;
+  /** Why the client's database has stopped, if it has. */
+  failure: SkerryError | null = null;
   /** The lease of each leased key. Locks are not listed, because deleting a lock must abort its holder. */
   readonly byKey = new Map<string, Lease>();
+
+  /** Ends every lease, because nothing can renew them any more. */
+  fail(error: SkerryError): void {
+    this.isClosed = true;
+    this.failure = error;
+    for (const lease of this) lease.fail(error);
+  }
 
   /** This client has deleted or replaced a key at this revision, so an older entry leaves its lease. */
   replaced(key: Buffer, revision: number): void {
@@ -103,7 +112,7 @@ export class Lease implements AsyncDisposable {
    * the entry.
    */
   constructor(host: LeaseHost, ttl: number, title: string, on: 'one entry' | 'many entries') {
-    if (host.leases.isClosed) throw closedError();
+    if (host.leases.isClosed) throw closedError(host.leases.failure?.message);
     this.#host = host;
     this.ttl = ttl;
     this.#title = title;
@@ -192,6 +201,12 @@ export class Lease implements AsyncDisposable {
   /** @internal Ends the lease, and leaves its entries to expire. */
   abandon(): void {
     this.#finish('was abandoned');
+  }
+
+  /** @internal */
+  fail(cause: SkerryError): void {
+    this.#failure = cause;
+    this.#finish('ended because its database has stopped');
   }
 
   /** @internal Drops the entry of a key if it is older than `revision`. */

@@ -148,9 +148,19 @@ export class Queue<T = unknown> {
       },
       warn: notify,
     });
-    if (this.#scope.leases.isClosed) throw closedError();
-    consumers.add(consumer);
-    const done = consumer.run().finally(() => consumers.delete(consumer));
+    if (this.#scope.leases.isClosed) throw closedError(this.#scope.leases.failure?.message);
+    const entry = {
+      abort: () => consumer.abort(),
+      fail: (error: unknown) => {
+        // The loss of an embedded database must not end its process, so `done` need not have a handler.
+        done.catch(() => undefined);
+        consumer.fail(error);
+        if (options.onError === undefined) emitWarning('a queue consumer has stopped', error);
+        else notify(error);
+      },
+    };
+    consumers.add(entry);
+    const done = consumer.run().finally(() => consumers.delete(entry));
     const stop = (): Promise<void> => {
       consumer.stop();
       return consumer.isCalledByHandler() ? Promise.race([done, consumer.waitForOtherHandlers()]) : done;
@@ -234,6 +244,10 @@ function warn(error: unknown, messageId?: string): void {
     messageId === undefined
       ? 'a queue consumer has failed and will retry'
       : `the handler of message ${messageId} has failed`;
+  emitWarning(subject, error);
+}
+
+function emitWarning(subject: string, error: unknown): void {
   const { message, stack = '' } = toError(error);
   process.emitWarning(`${subject}: ${message}`, { detail: stack });
 }

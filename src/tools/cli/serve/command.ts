@@ -14,9 +14,12 @@ export function serveCommand(): Command {
     .option('--accept-restore <name>', 'accept the directory once although it is an old copy')
     .option('--log-level <level>', 'trace, debug, info, warn, error, fatal or silent')
     .option('--exit-on-stdin-end', 'stop when standard input ends')
-    .action(async (directory: string, flags: ServeFlags) => {
+    .action(async (directory: string, flags: ServeFlags, command: Command) => {
       // The servers are loaded only here, because `skerry --help` loads every command.
       const { serveDirectory } = await import('./serve_directory.js');
-      await serveDirectory(directory, flags);
+      await serveDirectory(directory, {
+        ...flags,
+        isDefaultAddress: command.getOptionValueSource('address') === 'default',
+      });
     });
 }

@@ -2,6 +2,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { MemberDirectoryError } from '../../../../placement/group/member_directory.js';
+import type { PlacementMember } from '../../../../placement/group/placement_member.js';
 import { placementConfigSchema } from '../../../../placement/placement_config.js';
 import { StoreDirectoryError } from '../../../../store/directory_errors.js';
 import { PlacementRejection } from '../../../../store/placement/registration.js';
@@ -10,7 +11,7 @@ import { ConfigError } from '../../../base/config/config_schema.js';
 import { exitCodes } from '../../../base/config/exit_codes.js';
 import { type DirectoryLock, lockStoreDirectory } from '../../../base/locks/directory_lock.js';
 import { checkUser, DatabaseUnusableError, findPaths, prepareLayout } from '../../../embedded/layout.js';
-import { ServerPair } from '../../../embedded/server_pair.js';
+import { describeServeCommand, ServerPair } from '../../../embedded/server_pair.js';
 import { type OwnProcess, runServer, type Server } from '../../../server/run_server.js';
 import { tcpNetwork } from '../../../server/tcp_network.js';
 import { serverSettings } from '../../../server/tls_settings.js';
@@ -18,6 +19,7 @@ import { certificatePaths, revokedPath } from '../../certificates/certificates.j
 
 export interface ServeFlags {
   readonly address: string;
+  readonly isDefaultAddress?: boolean;
   readonly storeAddress?: string;
   readonly labels?: string;
   readonly certificates?: string;
@@ -71,9 +73,19 @@ class ServedDirectory implements Server {
     const problems = storeConfigProblems(store);
     if (problems.length > 0) throw new ConfigError(problems);
     const removed = (): void => stop(`the placement member was removed; run skerry-store on ${paths.store} instead`);
+    // The member would record the default address, at which the other servers cannot reach it.
+    const checkState = (member: PlacementMember): void => {
+      if (flags.isDefaultAddress !== true || member.state.members.get(1)?.address === address) return;
+      const command = describeServeCommand(root, member);
+      if (command === null) return;
+      throw new DatabaseUnusableError(
+        'JOINED_CLUSTER',
+        `${root} has joined a cluster at another address: run ${command}`,
+      );
+    };
     this.#root = root;
     this.#address = address;
-    this.#servers = new ServerPair({ root, network: tcpNetwork, logger, fatal, removed, placement, store });
+    this.#servers = new ServerPair({ root, network: tcpNetwork, logger, fatal, removed, checkState, placement, store });
   }
 
   async start(): Promise<void> {
