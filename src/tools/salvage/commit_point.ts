@@ -20,20 +20,29 @@ export interface CommitPoint {
   indexIn(log: ReplicaLog): number;
 }
 
-/** `logs` are keyed by replica id, and there is at least one. `conf` is the latest applied configuration. */
-export function findCommitPoint(logs: ReadonlyMap<number, ReplicaLog>, conf: ConfState): CommitPoint {
+/**
+ * `logs` are keyed by replica id, and there is at least one. `conf` is the latest applied configuration.
+ * `neverRan` tells whether a replica without a log is known not to have been created.
+ */
+export function findCommitPoint(
+  logs: ReadonlyMap<number, ReplicaLog>,
+  conf: ConfState,
+  neverRan: (replicaId: number) => boolean = () => false,
+): CommitPoint {
   const all = [...logs.values()];
   const best = all.reduce((a, b) => ((a.last.term - b.last.term || a.last.index - b.last.index) >= 0 ? a : b));
   const mayHaveUpTo = (replicaId: number): number => {
     const log = logs.get(replicaId);
     return log?.isIntact === true ? lastCommonIndex(log, best) : Infinity;
   };
+  const mayHaveAcknowledged = (replicaId: number): number =>
+    !logs.has(replicaId) && neverRan(replicaId) ? 0 : mayHaveUpTo(replicaId);
   const halves = [conf.voters, conf.votersOutgoing].filter((voters) => voters.length > 0);
   const onMajority = Math.min(...halves.map((voters) => majorityValue(voters.map(mayHaveUpTo))));
   const index = Math.max(Math.min(onMajority, best.last.index), ...all.map(({ commit }) => commit));
   return {
     index,
-    mayBeBehind: onMajority === Infinity,
+    mayBeBehind: halves.some((voters) => majorityValue(voters.map(mayHaveAcknowledged)) === Infinity),
     indexIn: (log) => Math.min(index, lastCommonIndex(log, best)),
   };
 }

@@ -1,4 +1,5 @@
 import { toConfState, getEpoch } from '../../../store/shard/descriptor.js';
+import type { Shard } from '../../gen/skerry/v1/meta.js';
 import { type CommitPoint, findCommitPoint } from './commit_point.js';
 import type { StoppedReplica, StoppedStore } from './stopped_store.js';
 
@@ -64,10 +65,37 @@ function findCommitPoints(replicas: readonly StoppedReplica[]): Map<StoppedRepli
   for (const group of shards.values()) {
     const latest = group.reduce((a, b) => (byProgress(a, b) <= 0 ? a : b));
     const logs = new Map(group.map(({ machine, log }) => [machine.replicaId, log]));
-    const point = findCommitPoint(logs, toConfState(latest.machine.shard));
+    const { shard } = latest.machine;
+    const point = findCommitPoint(logs, toConfState(shard), (replicaId) => missedSplit(replicas, shard, replicaId));
     for (const replica of group) points.set(replica, point);
   }
   return points;
+}
+
+/**
+ * Whether the store of a shard's replica stopped before the split that created the shard. It then still has
+ * an older shard with all its keys, and no entry left to apply to it. Such a store has acknowledged nothing.
+ */
+function missedSplit(replicas: readonly StoppedReplica[], shard: Shard, replicaId: number): boolean {
+  const storeId = shard.replicas.find((replica) => replica.replicaId === replicaId)?.storeId;
+  return replicas.some(({ machine, log, corruption }) => {
+    const older = machine.shard;
+    return (
+      machine.findHost(machine.replicaId) === storeId &&
+      older.keyspaceId === shard.keyspaceId &&
+      getEpoch(older).version < getEpoch(shard).version &&
+      hasAllKeys(older, shard) &&
+      corruption === null &&
+      log.isIntact &&
+      machine.applied.index >= log.last.index
+    );
+  });
+}
+
+function hasAllKeys(outer: Shard, inner: Shard): boolean {
+  const endsWithin =
+    outer.endKey.length === 0 || (inner.endKey.length > 0 && Buffer.compare(inner.endKey, outer.endKey) <= 0);
+  return Buffer.compare(outer.startKey, inner.startKey) <= 0 && endsWithin;
 }
 
 function describeLag({ machine, blocker }: StoppedReplica, point: CommitPoint): string | null {

@@ -48,7 +48,13 @@ function ignoreTyped(error: unknown): void {
   if (!(error instanceof SkerryError)) throw error;
 }
 
-for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
+/**
+ * Few merges finish before the crash, so up to this many further seeds run until every change has occurred.
+ */
+const furtherSeedsMax = 10;
+const countSeeds = (): number => seeds + (succeeded.size < 3 ? furtherSeedsMax : 0);
+
+for (let seed = firstSeed; seed < firstSeed + countSeeds(); seed++) {
   await t.test(`seed ${seed}: every acknowledged write is salvaged, and none is torn`, async (t) => {
     const prng = new Prng(seed);
     const cluster = await CrashableCluster.start(seed, 4);
