@@ -125,7 +125,8 @@ t.test('limits the memory of KEYS', async (t) => {
       for (let at = 0; at < elementsFitting + 2; at++) yield { key };
     },
   };
-  const session = { frontend: { client }, database: 0 } as unknown as RedisSession;
+  const snapshots = { read: (_database: number, read: (rows: unknown) => unknown) => read(client) };
+  const session = { frontend: { snapshots }, database: 0 } as unknown as RedisSession;
   const run = async (): Promise<unknown> => must(keyspaceCommands['KEYS'], 'KEYS').run(session, [Buffer.from('*')]);
   await assertRejects(t, run(), { name: 'RedisError', message: /read in parts with SCAN/ });
 });
