@@ -34,7 +34,7 @@ const needsIdentity = 'Without TLS, a store cannot serve this port once access c
 const withoutRecipes = Object.fromEntries(
   entryPointNames
     .filter((name) => !entryPoints[name].hasRecipes)
-    .map((name) => [name, 'It does not have the transactions, queues and leases of the native data model.']),
+    .map((name) => [name, 'The protocol does not have the transactions, queues and leases of the native data model.']),
 );
 
 export const guarantees: readonly Guarantee[] = [
