@@ -25,5 +25,5 @@ t.test('a timeout while placement is unavailable names no store', async (t) => {
   const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: 0, bytes: 0, reject: () => undefined };
   const write = new WriteOperation(init, [], [], () => undefined);
   write.lastFailure = { kind: 'placementUnavailable', storeId: 0, message: 'no member responded' };
-  t.match(deadlineError(write).message, '(last: placementUnavailable, no member responded)');
+  t.match(deadlineError(write).message, /\(last: placementUnavailable, no member responded\)/);
 });

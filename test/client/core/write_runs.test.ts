@@ -23,7 +23,7 @@ async function start(t: Test): Promise<{ world: SimWorld; client: SkerryClient; 
   return { world, client, shardId: must(world.shardIds()[0], 'a shard') };
 }
 
-await furtherTest(t, '10,000 concurrent sets are all applied, in order, in few Raft entries', async (t) => {
+furtherTest(t, '10,000 concurrent sets are all applied, in order, in few Raft entries', async (t) => {
   const { world, client, shardId } = await start(t);
   const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
   const before = { index: machine.applied.index, writes: machine.writeCount };
