@@ -209,7 +209,7 @@ export function serve<Q extends object, A extends UnaryReply>(
           respond(rejected(error.typed));
           return;
         }
-        // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- avoids grpc-js
+        // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- the enum loads grpc-js
         callback({ code: statusCodes.internal, details: 'internal error; see the log of the placement member' });
         member.options.fatal(toError(error));
       },

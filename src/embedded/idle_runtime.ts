@@ -14,7 +14,7 @@ export interface IdleRuntime extends Runtime {
 }
 
 /**
- * Returns a runtime whose periodic timers share one timer, which slows down while there are no requests. The
+ * Returns a runtime whose periodic timers share one timer, which slows down while the database is idle. The
  * servers treat the omitted runs like those that a stall makes them miss. A group with one replica has no
  * heartbeats that could be late.
  */

@@ -16,7 +16,7 @@
  * - owner.ts, embedded_thread.ts: the thread of the servers, from outside and from inside.
  * - server_pair.ts: the two servers of a directory, which `skerry serve` runs over TCP.
  * - sockets/: calls over Unix sockets.
- * - idle_runtime.ts: timers that slow down while there are no requests.
+ * - idle_runtime.ts: timers that slow down while the database is idle.
  *
  * An owner that is paused keeps its lock, so the calls of other processes time out until it continues.
  * @module

@@ -119,7 +119,7 @@ function unary<Request extends { readonly header: RequestHeader | undefined }, R
   return (call, callback) => {
     handle(new UnaryCall(service, identifyRequester(call), call.request.header), call.request).then(
       (response) => callback(null, response),
-      // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- avoids grpc-js
+      // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- the enum loads grpc-js
       (error: unknown) => callback({ code: statusCodes.internal, details: errorMessage(error) }),
     );
   };

@@ -61,27 +61,34 @@ function findCommitPoints(replicas: readonly StoppedReplica[]): Map<StoppedRepli
     const { shardId } = replica.machine;
     shards.set(shardId, [...(shards.get(shardId) ?? []), replica]);
   }
+  const byStore = new Map<number, StoppedReplica[]>();
+  for (const replica of replicas) {
+    const { id } = replica.store.source;
+    const hosted = byStore.get(id) ?? [];
+    hosted.push(replica);
+    byStore.set(id, hosted);
+  }
   const points = new Map<StoppedReplica, CommitPoint>();
   for (const group of shards.values()) {
     const latest = group.reduce((a, b) => (byProgress(a, b) <= 0 ? a : b));
     const logs = new Map(group.map(({ machine, log }) => [machine.replicaId, log]));
     const { shard } = latest.machine;
-    const point = findCommitPoint(logs, toConfState(shard), (replicaId) => missedSplit(replicas, shard, replicaId));
+    const neverRan = (replicaId: number): boolean =>
+      missedSplit(byStore.get(latest.machine.findHost(replicaId)) ?? [], shard);
+    const point = findCommitPoint(logs, toConfState(shard), neverRan);
     for (const replica of group) points.set(replica, point);
   }
   return points;
 }
 
 /**
- * Whether the store of a shard's replica stopped before the split that created the shard. It then still has
+ * Whether the store with these replicas stopped before the split that created a shard. It then still has
  * an older shard with all its keys, and no entry left to apply to it. Such a store has acknowledged nothing.
  */
-function missedSplit(replicas: readonly StoppedReplica[], shard: Shard, replicaId: number): boolean {
-  const storeId = shard.replicas.find((replica) => replica.replicaId === replicaId)?.storeId;
+function missedSplit(replicas: readonly StoppedReplica[], shard: Shard): boolean {
   return replicas.some(({ machine, log, corruption }) => {
     const older = machine.shard;
     return (
-      machine.findHost(machine.replicaId) === storeId &&
       older.keyspaceId === shard.keyspaceId &&
       getEpoch(older).version < getEpoch(shard).version &&
       hasAllKeys(older, shard) &&

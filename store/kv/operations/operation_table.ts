@@ -9,7 +9,7 @@ import { type KeyReadOperation, keyReadOperation } from './key_reads.js';
 import { copyOperation, scanOperation, watchOperation } from './range_reads.js';
 import { writeOperation, type WriteParts } from './write.js';
 
-/** The operation of each kind, or null if the kind is no request. */
+/** The operation of each kind, or null if the pipeline does not serve that kind. */
 export interface OperationTable extends Readonly<Record<ShardOpKind, ShardOperation | null>> {
   readonly [OpKind.get]: KeyReadOperation;
   readonly [OpKind.readSnapshot]: KeyspaceOperation;
