@@ -140,6 +140,8 @@ export const transactionReadBytesMax = 256 * 1024 * 1024;
  * Up to this many new writes are inserted into a transaction's sorted write buffer. More cause a full sort.
  */
 export const sortedInsertionsMax = 1_024;
+/** An estimate of the objects of a buffered mutation that could not be combined with the previous one. */
+export const chainedMutationBytes = 400;
 /** The lists and counts of one transaction. Their entries are not limited. */
 export const transactionRangesMax = 4_096;
 /** The ranges that are validated or released concurrently. */

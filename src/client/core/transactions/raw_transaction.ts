@@ -61,6 +61,7 @@ export type RawTransaction = Pick<
   | 'declareConsistent'
   | 'requireValidation'
   | 'roundTrips'
+  | 'bufferedBytes'
 >;
 
 /** Implements RawTransaction, and gives the runner access to the read set and the buffered writes. */
@@ -86,6 +87,11 @@ export class TransactionAttempt {
   /** @internal The number of reads and scanned pages that have gone to the stores. */
   get roundTrips(): number {
     return this.reads.roundTrips;
+  }
+
+  /** @internal The memory that the buffered writes hold. */
+  get bufferedBytes(): number {
+    return this.#writes.heldBytes;
   }
 
   /** Fetches keys in one round trip. They join the read set only when the transaction reads them. */

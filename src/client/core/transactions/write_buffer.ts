@@ -3,7 +3,7 @@ import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import { counterBytes, counterTag, type FoldMutation, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
-import { sortedInsertionsMax, transactionBytesMax, transactionKeysMax } from '../../limits.js';
+import { chainedMutationBytes, sortedInsertionsMax, transactionBytesMax, transactionKeysMax } from '../../limits.js';
 import { mutationBytes } from '../mutations.js';
 
 export type BufferedMutation = Exclude<Mutation, { kind: 'swap' | 'deleteRange' }>;
@@ -16,6 +16,32 @@ export interface BufferedKey {
   readonly mutations: readonly BufferedMutation[];
 }
 
+/** It links to the earlier mutations instead of copying them, so a write takes constant time. */
+class MutationChain implements BufferedKey {
+  readonly name: string;
+  readonly key: Buffer;
+  readonly last: BufferedMutation;
+  readonly earlier: MutationChain | undefined;
+  /** The size of all mutations, and the number of those before the last. */
+  readonly bytes: number;
+  readonly links: number;
+
+  constructor(name: string, earlier: MutationChain | undefined, last: BufferedMutation) {
+    this.name = name;
+    this.key = last.key;
+    this.last = last;
+    this.earlier = earlier;
+    this.bytes = (earlier?.bytes ?? 0) + mutationBytes(last);
+    this.links = earlier === undefined ? 0 : earlier.links + 1;
+  }
+
+  get mutations(): readonly BufferedMutation[] {
+    const mutations = [this.last];
+    for (let link = this.earlier; link !== undefined; link = link.earlier) mutations.push(link.last);
+    return mutations.reverse();
+  }
+}
+
 /** An entry after buffered mutations. Its revision is 0 if the value has changed. */
 interface PendingRow extends DecodedRow {
   /**
@@ -26,19 +52,25 @@ interface PendingRow extends DecodedRow {
 
 /** The writes of a transaction, which stay in the client until the commit. */
 export class WriteBuffer {
-  readonly keys = new Map<string, BufferedKey>();
+  readonly keys = new Map<string, MutationChain>();
   #bytes = 0;
+  #links = 0;
   /** The sorted keys, built at the first range read. The keys in `#unsorted` are not merged in yet. */
   #sorted: BufferedKey[] | null = null;
   readonly #unsorted = new Set<string>();
   /** The earlier state of each changed key. It is kept only once there is a savepoint. */
-  #undo: { readonly name: string; readonly before: BufferedKey | undefined }[] | null = null;
+  #undo: { readonly name: string; readonly before: MutationChain | undefined }[] | null = null;
+
+  /** The keys and values, and the overhead of the further mutations of a key. */
+  get heldBytes(): number {
+    return this.#bytes + this.#links * chainedMutationBytes;
+  }
 
   /** @throws SkerryError INVALID_ARGUMENT if the transaction would exceed a limit */
   add(name: string, mutation: BufferedMutation): void {
     const before = this.keys.get(name);
-    const after = { name, key: mutation.key, mutations: append(before?.mutations ?? [], mutation) };
-    const bytes = this.#bytes - bufferedBytes(before) + bufferedBytes(after);
+    const after = append(name, before, mutation);
+    const bytes = this.#bytes - (before?.bytes ?? 0) + after.bytes;
     if (!isIdempotencyKey(mutation.key)) checkTransactionSize(this.keys.size + (before ? 0 : 1), bytes);
     this.#undo?.push({ name, before });
     this.#replace(name, after);
@@ -77,8 +109,10 @@ export class WriteBuffer {
     this.#undo = null;
   }
 
-  #replace(name: string, by: BufferedKey | undefined): void {
-    this.#bytes += bufferedBytes(by) - bufferedBytes(this.keys.get(name));
+  #replace(name: string, by: MutationChain | undefined): void {
+    const before = this.keys.get(name);
+    this.#bytes += (by?.bytes ?? 0) - (before?.bytes ?? 0);
+    this.#links += (by?.links ?? 0) - (before?.links ?? 0);
     if (this.#sorted !== null) this.#unsorted.add(name);
     if (by === undefined) this.keys.delete(name);
     else this.keys.set(name, by);
@@ -97,25 +131,23 @@ function lowerBound(sorted: readonly BufferedKey[], name: string): number {
   return firstIndex(sorted.length, (at) => (sorted[at]?.name ?? name) >= name);
 }
 
-function bufferedBytes(buffered: BufferedKey | undefined): number {
-  return buffered?.mutations.reduce((sum, mutation) => sum + mutationBytes(mutation), 0) ?? 0;
+function append(name: string, before: MutationChain | undefined, next: BufferedMutation): MutationChain {
+  if (before === undefined || replacesEntry(next)) return new MutationChain(name, undefined, next);
+  const combined = combine(before.last, next);
+  return combined === null ? new MutationChain(name, before, next) : new MutationChain(name, before.earlier, combined);
 }
 
 /** Combines mutations where that needs no read, so that repeated writes of a key stay blind and small. */
-function append(earlier: readonly BufferedMutation[], next: BufferedMutation): readonly BufferedMutation[] {
-  const last = earlier.at(-1);
-  if (last === undefined || replacesEntry(next)) return [next];
-  if (last.kind === 'touch' && next.kind === 'touch') return earlier.with(-1, next);
+function combine(last: BufferedMutation, next: BufferedMutation): BufferedMutation | null {
+  if (last.kind === 'touch' && next.kind === 'touch') return next;
   // The entry exists after `last`, so a mutation that keeps the expiry keeps the one that `last` has left.
-  if (last.kind === 'set' && next.kind === 'set') {
-    return earlier.with(-1, { ...last, value: next.value, tag: next.tag ?? 0 });
-  }
+  if (last.kind === 'set' && next.kind === 'set') return { ...last, value: next.value, tag: next.tag ?? 0 };
   if (last.kind === 'fold' && next.kind === 'fold' && last.by === next.by) {
     const operand = foldCounter(next, last.operand);
     const keepsExpiry = !next.expireInMs || next.keepExpiry === true;
-    if (operand !== null) return earlier.with(-1, { ...(keepsExpiry ? last : next), operand });
+    if (operand !== null) return { ...(keepsExpiry ? last : next), operand };
   }
-  return [...earlier, next];
+  return null;
 }
 
 function replacesEntry(mutation: BufferedMutation): boolean {

@@ -44,3 +44,20 @@ t.test('combined writes have the effect of the separate ones', async (t) => {
     t.strictSame(sequences.filter(differs), []);
   }
 });
+
+t.test('a write that cannot be combined does not visit the earlier writes of its key', async (t) => {
+  const fold = (by: 'sum' | 'max') => toWireMutation({ type: 'fold', key, by, operand: 1n }) as BufferedMutation;
+  let visits = 0;
+  const first = new Proxy(fold('sum'), {
+    get: (target, name): unknown => {
+      visits++;
+      return Reflect.get(target, name);
+    },
+  });
+  const countVisits = (rounds: number): number => {
+    visits = 0;
+    buffer([first, ...Array.from({ length: rounds }, () => [fold('max'), fold('sum')]).flat()]);
+    return visits;
+  };
+  t.equal(countVisits(100), countVisits(1));
+});
