@@ -22,6 +22,9 @@ export class ResponseStream {
   #accepted = 0;
   /** The slices of large responses that the connection has accepted. */
   #slices = 0;
+  /** Identifies the wait for a request, or is null. It is negative, unlike the position of a reader. */
+  #callerWait: number | null = null;
+  #callerWaits = 0;
   #heartbeat: { readonly intervalMs: number; readonly response: object } | null = null;
   /** The next heartbeat, or after close() the end of the wait for the reader. */
   #timer: TimerHandle | null = null;
@@ -37,7 +40,7 @@ export class ResponseStream {
     }
     this.#account = options.streams.open({
       source: () => call.client,
-      blockedAt: () => (this.#accepted < this.#written ? this.#accepted + this.#slices : null),
+      blockedAt: () => this.#callerWait ?? (this.#accepted < this.#written ? this.#accepted + this.#slices : null),
       check: () => this.#reauthorize(),
       end: (cause, error) => {
         call.abort(error);
@@ -59,6 +62,16 @@ export class ResponseStream {
   /** @throws SkerryError SERVER_BUSY */
   waitForMemory(): Promise<void> {
     return this.#options.streams.waitForMemory(this.#call.signal);
+  }
+
+  /** The stream counts as stalled until the request arrives, even if its heartbeats are accepted. */
+  async waitForCaller<Request>(request: Promise<Request>): Promise<Request> {
+    this.#callerWait = -++this.#callerWaits;
+    try {
+      return await request;
+    } finally {
+      this.#callerWait = null;
+    }
   }
 
   /** Sends the response now, and whenever the stream has been idle for the interval. 0 means never. */

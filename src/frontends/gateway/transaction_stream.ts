@@ -106,7 +106,9 @@ class RemoteTransaction {
     let response: Response | null = { $case: 'attempt', value: { number: ++this.#attempts, results } };
     while (response !== null) {
       await this.#responses.send({ response, heartbeat: false });
-      const next = await readRequest<wire.TransactionRequest>(this.#call, this.#requests);
+      const next = await this.#responses.waitForCaller(
+        readRequest<wire.TransactionRequest>(this.#call, this.#requests),
+      );
       if (next === null) throw new SkerryError('ABORTED', 'the caller closed the stream without a commit');
       response = await this.#serve(attempt, next);
     }
@@ -169,9 +171,11 @@ class RemoteTransaction {
     this.#call.check({ of: 'keys', grant: 'write', keys: mutations.map(({ key }) => key) });
     for (const mutation of mutations) {
       attempt.add(mutation);
-      this.#hold('write', mutation.key, mutation.type === 'set' ? mutation.value.length : 0);
+      this.#hold('write', mutation.key, 0);
       this.#written.set(toMapKey(mutation.key), mutation.key);
     }
+    // Only the buffer knows which of the earlier writes of a key it has kept.
+    this.#charge('buffer', attempt.bufferedBytes);
     checkElementCount('holding', this.#heldLocks + message.holding.length, transactionKeysMax);
     for (const held of message.holding) {
       const { key, revision } = toHeldCheck(held);
@@ -183,8 +187,10 @@ class RemoteTransaction {
 
   /** The attempt keeps one value for each use of a key, however often the caller repeats that use. */
   #hold(use: string, key: Buffer, valueBytes: number): void {
-    const name = `${use} ${toMapKey(key)}`;
-    const bytes = key.length + valueBytes + limits.entryOverheadBytes;
+    this.#charge(`${use} ${toMapKey(key)}`, key.length + valueBytes + limits.entryOverheadBytes);
+  }
+
+  #charge(name: string, bytes: number): void {
     this.#responses.meter(bytes - (this.#heldBytes.get(name) ?? 0));
     this.#heldBytes.set(name, bytes);
   }

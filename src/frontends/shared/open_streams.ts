@@ -8,7 +8,8 @@ export interface StreamOwner {
   /** Returns the client on whose shards the stream waits, or null if it needs none. */
   source(): Pick<KeyspaceClient, 'reachesShards'> | null;
   /**
-   * Returns null if no output waits for the reader. Otherwise, the number changes when the reader advances.
+   * Returns null unless the stream waits for its caller to read, or to continue a transaction. Otherwise, the
+   * number changes when the caller advances.
    */
   blockedAt(): number | null;
   /** Called at every check. It ends the stream if its caller has lost a grant. */

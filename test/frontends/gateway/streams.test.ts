@@ -7,12 +7,20 @@ import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { lockValueBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { stalledChecksMax } from '../../../src/frontends/shared/limits.js';
-import { type Change, ChangeType, GatewayService, WatchRequest } from '../../../src/gen/skerry/gateway/v1/gateway.js';
+import {
+  type Change,
+  ChangeType,
+  type DeepPartial,
+  GatewayService,
+  type Mutation,
+  TransactionRequest,
+  WatchRequest,
+} from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
-import { bytes, Caller, gatewayFor, type Responses, text } from './support.js';
+import { bytes, Caller, gatewayFor, incrementOf, putOf, type Responses, text } from './support.js';
 
 const cluster = await startCluster({ stores: 1, keyspace: { splitKeys: ['h', 'p'] } });
 t.teardown(() => cluster.stop());
@@ -295,4 +303,59 @@ t.test('streams are limited, cancelled ones are freed, and a stopping store send
   t.not((await kv.locks.get('job')).value, null, 'the holder can resume the lock');
   await own.release();
   t.not(await kv.lock('taken', { wait: false }), null, 'the cancelled waiter has left the queue');
+});
+
+t.test('a transaction is charged for every write that it keeps', async (t) => {
+  const streams = new OpenStreams(nodeRuntime(), () => true);
+  const transaction = new Caller(t, (await gatewayFor(t, cluster, { streams })).address).transaction();
+  await transaction.attempt();
+  const heldAfter = async (...mutations: DeepPartial<Mutation>[]): Promise<number> => {
+    await transaction.send({ $case: 'flush', value: true }, { mutations });
+    return streams.heldBytes;
+  };
+  const touch = { key: bytes('a'), op: { $case: 'touch', value: true }, ttlMs: 60_000 } as const;
+  const withValue = await heldAfter(putOf('a', 'v'.repeat(100_000)));
+  t.ok((await heldAfter(touch)) >= withValue, 'a touch keeps the value');
+  const withSmallValue = await heldAfter(putOf('a', 'v'));
+  t.ok(withSmallValue < 1_000, 'a put replaces it');
+  const alternating = Array.from({ length: 50 }, () => [incrementOf('a'), touch]).flat();
+  t.ok((await heldAfter(...alternating)) > 100 * alternating.length, 'small writes count with their overhead');
+  t.equal(await heldAfter(putOf('a', 'v')), withSmallValue);
+  transaction.cancel();
+});
+
+t.test('under memory pressure, a transaction is ended if its caller is silent, despite heartbeats', async (t) => {
+  const memory = { pressureBytes: Infinity, bytesMax: Infinity };
+  let checkStreams = (): void => undefined;
+  const every: Runtime['every'] = (_ms, check) => {
+    checkStreams = check;
+    return { cancel: () => undefined };
+  };
+  const streams = new OpenStreams({ ...nodeRuntime(), every }, () => true, memory);
+  const caller = new Caller(t, (await gatewayFor(t, cluster, { streams })).address);
+  const [silent, active] = [caller.transaction({ heartbeatMs: 100, timeoutMs: 600_000 }), caller.transaction()];
+  const flush = { $case: 'flush', value: true } as const;
+  while ((await silent.attempt())?.$case !== 'attempt');
+  silent.call.write(TransactionRequest.create({ request: flush, mutations: [putOf('silent', 'v')] }));
+  while ((await silent.attempt())?.$case !== 'flush');
+  await active.attempt();
+  const advance = async (): Promise<void> => {
+    await active.send(flush, { mutations: [putOf('active', 'v')] });
+    checkStreams();
+  };
+  await advance();
+  const { heldBytes } = streams;
+  for (let check = 0; check <= stalledChecksMax; check++) await advance();
+  t.equal(streams.heldBytes, heldBytes, 'without pressure, a caller can take its time');
+
+  memory.pressureBytes = 1;
+  t.equal((await silent.next())?.heartbeat, true);
+  await advance();
+  const isEnded = t.ok(streams.heldBytes < heldBytes);
+  assertMatch(t, await active.commit(), { $case: 'committed' });
+  const drain = async (): Promise<void> => {
+    while ((await silent.next()) !== null);
+  };
+  if (!isEnded) silent.cancel();
+  await assertRejects(t, drain(), { reason: 'SERVER_BUSY', info: { retryable: 'true', may_be_applied: 'false' } });
 });
