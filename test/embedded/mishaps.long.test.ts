@@ -128,7 +128,7 @@ t.test('connectTimeoutMs does not limit the start of the own servers', async (t)
   await kv.close();
 });
 
-t.test('a directory that has joined a cluster is not served at the default address', async (t) => {
+t.test('a directory that has joined a cluster is not served without its address and labels', async (t) => {
   const directory = newPath(t);
   const [placement = '', store = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const start = (program: string, ...args: string[]): Program =>
@@ -141,11 +141,17 @@ t.test('a directory that has joined a cluster is not served at the default addre
 
   const command = new RegExp(`skerry serve ${directory} ${flags.join(' ')}.*--certificates`);
   await assertRejects(t, open(directory), { details: { reason: 'JOINED_CLUSTER' }, message: command });
-  const bare = start('skerry', 'serve', directory);
-  bare.printed(/"ready"/).then(
-    () => bare.kill(),
-    () => undefined,
-  );
-  assertMatch(t, await bare.outcome(), { exit: 2, stderr: command });
+  for (const someFlags of [[], flags.slice(0, -2)]) {
+    const bare = start('skerry', 'serve', directory, ...someFlags);
+    bare.printed(/"ready"/).then(
+      () => bare.kill(),
+      () => undefined,
+    );
+    assertMatch(t, await bare.outcome(), { exit: 2, stderr: command });
+  }
   await assertRejects(t, open(directory), { message: command }, 'the refusals have recorded no address');
+  const unlabelled = start('skerry', 'serve', directory, ...flags.slice(0, -1), '');
+  await unlabelled.printed(/"ready"/);
+  await unlabelled.kill();
+  await start('skerry', 'serve', directory, ...flags.slice(0, -2)).printed(/"ready"/);
 });

@@ -7,11 +7,13 @@ import { placementConfigSchema } from '../../../../placement/placement_config.js
 import { StoreDirectoryError } from '../../../../store/directory_errors.js';
 import { PlacementRejection } from '../../../../store/placement/registration.js';
 import { storeConfigProblems, storeConfigSchema } from '../../../../store/store_config.js';
+import { readStoreIdentity } from '../../../../store/store_directory.js';
 import { ConfigError } from '../../../base/config/config_schema.js';
 import { exitCodes } from '../../../base/config/exit_codes.js';
 import { type DirectoryLock, lockStoreDirectory } from '../../../base/locks/directory_lock.js';
 import { checkUser, DatabaseUnusableError, findPaths, prepareLayout } from '../../../embedded/layout.js';
 import { describeServeCommand, ServerPair } from '../../../embedded/server_pair.js';
+import { machineLabelKey } from '../../../model/store_labels.js';
 import { type OwnProcess, runServer, type Server } from '../../../server/run_server.js';
 import { tcpNetwork } from '../../../server/tcp_network.js';
 import { serverSettings } from '../../../server/tls_settings.js';
@@ -73,15 +75,15 @@ class ServedDirectory implements Server {
     const problems = storeConfigProblems(store);
     if (problems.length > 0) throw new ConfigError(problems);
     const removed = (): void => stop(`the placement member was removed; run skerry-store on ${paths.store} instead`);
-    // The member would record the default address, at which the other servers cannot reach it.
+    // The other servers cannot reach the default address, and placement policies depend on the labels.
     const checkState = (member: PlacementMember): void => {
-      if (flags.isDefaultAddress !== true || member.state.members.get(1)?.address === address) return;
+      const losesAddress = flags.isDefaultAddress === true && member.state.members.get(1)?.address !== address;
+      const losesLabels = flags.labels === undefined && hasRecordedLabels(paths.store, member);
+      if (!losesAddress && !losesLabels) return;
       const command = describeServeCommand(root, member);
       if (command === null) return;
-      throw new DatabaseUnusableError(
-        'JOINED_CLUSTER',
-        `${root} has joined a cluster at another address: run ${command}`,
-      );
+      const difference = losesAddress ? 'at another address' : 'with labels';
+      throw new DatabaseUnusableError('JOINED_CLUSTER', `${root} has joined a cluster ${difference}: run ${command}`);
     };
     this.#root = root;
     this.#address = address;
@@ -119,6 +121,13 @@ function parseConfig<Config>(schema: z.ZodType<Config>, values: object): Config 
   const parsed = schema.safeParse(values);
   if (parsed.success) return parsed.data;
   throw new ConfigError(parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`));
+}
+
+/** The store adds the label of its machine by itself. */
+function hasRecordedLabels(storePath: string, { state }: PlacementMember): boolean {
+  const ownId = readStoreIdentity(storePath)?.directoryId;
+  const own = state.stores.withoutTombstones().find(({ directoryId }) => directoryId === ownId);
+  return own?.labels.some(({ key }) => key !== machineLabelKey) === true;
 }
 
 function parseLabels(text = ''): Record<string, string> {
