@@ -161,6 +161,11 @@ func (t *transaction) attempt(ctx context.Context, tx *Tx) (*gatewaypb.Transacti
 	if tx.next != nil || tx.failure != nil {
 		return tx.next, tx.failure
 	}
+	// Close cancels the context too, and failOver reports that.
+	if errors.Is(ctx.Err(), context.Canceled) && t.client.ctx.Err() == nil {
+		t.result = interruptedError(ctx, nil)
+		return nil, nil
+	}
 	if ctx.Err() != nil {
 		return nil, &Error{Code: ErrAborted, Message: "the function of the transaction did not return in time", Retryable: true}
 	}

@@ -71,6 +71,17 @@ func TestInterruptedTransactionIsUndeterminedOnlyAfterItsCommit(t *testing.T) {
 	}
 }
 
+func TestCancellationIsNotBlamedOnTheFunction(t *testing.T) {
+	cluster := startFakeCluster(t)
+	db := cluster.connect(Config{})
+	ctx, cancel := context.WithCancel(t.Context())
+	result := start(func() error {
+		return db.Transaction(ctx, func(context.Context, *Tx) error { cancel(); return nil })
+	})
+	cluster.nextTransaction()
+	expect(t, expectError(t, receive(t, result), ErrAborted).Message, "cancelled by the caller")
+}
+
 func TestFunctionMustWaitForItsReads(t *testing.T) {
 	cluster := startFakeCluster(t)
 	db, isReading := cluster.connect(Config{}), make(chan struct{})

@@ -37,6 +37,9 @@ export class ValueCodec {
   readonly #schema: Schema<unknown> | null;
 
   constructor(codec: Codec<unknown>, schema: Schema<unknown> | null) {
+    if (typeof codec === 'string') {
+      throw invalidArgument('codec', 'WRONG_TYPE', 'a codec is an object, not a name: pass one such as codecs.json');
+    }
     const { tag } = codec;
     if (!Number.isInteger(tag) || tag < 0 || tag > 255 || (tag < 16 && !builtIn.has(tag))) {
       throw invalidArgument('codec', 'OUT_OF_RANGE', 'the tag of a custom codec must be a whole number from 16 to 255');
@@ -47,7 +50,7 @@ export class ValueCodec {
 
   /** Returns a copy that uses the given schema or codec. */
   typed(by: Schema<unknown> | Codec<unknown>): ValueCodec {
-    return '~standard' in by ? new ValueCodec(this.#codec, by) : new ValueCodec(by, null);
+    return typeof by !== 'string' && '~standard' in by ? new ValueCodec(this.#codec, by) : new ValueCodec(by, null);
   }
 
   /** @throws SkerryError INVALID_ARGUMENT */

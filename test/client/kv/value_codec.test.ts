@@ -58,6 +58,13 @@ t.test('a custom codec has its own tag, which is reported if the codec is missin
   }
 });
 
+t.test('the name of a codec is rejected with the remedy', async (t) => {
+  const name = 'json' as unknown as Codec<unknown>;
+  for (const use of [() => new ValueCodec(name, null), () => byJson.typed(name)]) {
+    assertMatch(t, errorOf(use), { code: 'INVALID_ARGUMENT', message: /such as codecs\.json/ });
+  }
+});
+
 t.test('a value that cannot be stored is rejected before it is sent', async (t) => {
   for (const value of [null, undefined])
     t.equal(errorOf(() => byJson.encode(value)).details['reason'], 'VALUE_MISSING');
