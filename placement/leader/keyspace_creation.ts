@@ -220,10 +220,15 @@ async function waitForStores({ work, until }: LeaderContext, rules: PlacementRul
   const enough = (): boolean => distinctHosts(ready()) >= rules.voters;
   // Do not wait for a store that is known to be disconnected. Wait for one that may be restarting only if it
   // is needed.
-  const isSettled = (store: StoreRecord): boolean =>
-    (enough() ? work.view.isConnected(store.storeId) : work.view.isPresent(store.storeId)) ||
-    work.view.storeState(store) !== StoreState.UP;
-  await until(() => storesUp(work, rules).every(isSettled), storesWaitMs);
+  const areSettled = (): boolean => {
+    const hasEnough = enough();
+    return storesUp(work, rules).every(
+      (store) =>
+        (hasEnough ? work.view.isConnected(store.storeId) : work.view.isPresent(store.storeId)) ||
+        work.view.storeState(store) !== StoreState.UP,
+    );
+  };
+  await until(areSettled, storesWaitMs);
   if (!enough()) throw new TypedFailure(tooFewStores(ready(), rules));
 }
 

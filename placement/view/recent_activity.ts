@@ -57,7 +57,10 @@ export class RecentActivity {
   record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined): void {
     const { nowMs, state } = this.#view;
     const recent = (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => nowMs - atMs < activityWindowMs);
-    this.#intervals.set(storeId, [...recent, { atMs: nowMs, activity: { ...activity, slowRequests: [] }, load }]);
+    recent.push({ atMs: nowMs, activity: { ...activity, slowRequests: [] }, load });
+    // Reports that have waited for the leader arrive together, and may cover far more than the window.
+    while (1_000 * sumSeconds(recent.slice(1)) >= activityWindowMs) recent.shift();
+    this.#intervals.set(storeId, recent);
     for (const [kind, count] of Object.entries(activity.errorCounts?.byKind ?? {})) {
       this.errorTotals.set(kind, { count: count + (this.errorTotals.get(kind)?.count ?? 0), lastAtMs: nowMs });
     }

@@ -1,12 +1,13 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
+import { StoreActivity } from '../../src/gen/skerry/v1/activity.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import type { PageContext } from '../../placement/dashboard/page_query.js';
 import { buildPage } from '../../placement/dashboard/pages.js';
 import { LeaderWork } from '../../placement/leader/leader_work.js';
-import { checksPerTickMax, loadSampleMs, workPerTurnMax } from '../../placement/limits.js';
+import { activityWindowMs, checksPerTickMax, loadSampleMs, workPerTurnMax } from '../../placement/limits.js';
 import { placementRegistry } from '../../placement/placement_metrics.js';
 import { examineWithoutLeader } from '../../placement/services/cluster_status.js';
 import { furtherTest } from '../support/rounds.js';
@@ -127,6 +128,43 @@ t.test('the meter notices a walk over a collection', async (t) => {
   const ids = new Set(Array.from({ length: 1_000 }, (_, at) => at));
   await measure('a copy', () => Promise.resolve([...ids]));
   t.ok(must(most.get('a copy'), 'a measurement') >= ids.size);
+});
+
+t.test('the work of a new keyspace grows linearly with the number of stores', async (t) => {
+  const measureCreation = async (stores: number): Promise<number> => {
+    const cluster = await SeededCluster.start(stores);
+    const { scripted } = cluster;
+    for (const storeId of cluster.storeIds) cluster.connect(storeId);
+    await scripted.group.clock.settle();
+    most = new Map();
+    await measure('creation', async () => {
+      t.equal((await scripted.call(AdminService.createKeyspace, { name: 'new' })).error, undefined);
+    });
+    for (const machine of scripted.group.machines) machine.powerCut();
+    return must(most.get('creation'), 'a measurement');
+  };
+  const [small, large] = [await measureCreation(25), await measureCreation(50)];
+  t.ok(large < 2.5 * small, `${small} and ${large}`);
+});
+
+t.test('heartbeats that have waited for the leader do not add to the work of a load sample', async (t) => {
+  const cluster = await SeededCluster.start(1);
+  const { activity } = cluster.work.monitor;
+  const { keyspaceId, shardId } = must(cluster.addKeyspace('one', 1)[0], 'a shard');
+  const session = cluster.connect(1);
+  const measureSample = async (heartbeats: number, reads: number): Promise<number> => {
+    const shards = new Array(20).fill({ keyspaceId, shardId, counts: { reads } }) as object[];
+    const report = StoreActivity.fromPartial({ intervalMs: 1_000, total: { reads }, shards });
+    for (let sent = 0; sent < heartbeats; sent++) session.heartbeat({}, { activity: report });
+    await cluster.scripted.group.clock.settle();
+    work = 0;
+    activity.measureShards();
+    return work;
+  };
+  const usual = await measureSample(Math.ceil(activityWindowMs / 1_000), 100);
+  t.equal(await measureSample(60, 7), usual);
+  t.equal(Math.round(activity.summarize(1)?.perSecond.reads ?? 0), 7, 'only the latest reports count');
+  for (const machine of cluster.scripted.group.machines) machine.powerCut();
 });
 
 furtherTest(t, 'no handler of the leader does more work at once in a cluster with more shards', async (t) => {
