@@ -67,7 +67,7 @@ export const reportingStoresMax = 4;
 export const largeFrameWork = 1_024;
 /** The leader has stalled if none of its timers ran for this many milliseconds. */
 export const leaderStallMs = 2 * monitorTickMs;
-/** The ids in one segment of an IdMap. Copying a segment takes a few milliseconds at most. */
+/** The mean number of ids in a segment of an IdMap. Copying a segment takes a few milliseconds at most. */
 export const idsPerSegment: number = 2 ** 16;
 /** Above this many changed allowances, a store is sent all of them. */
 export const changedAllowancesMax = 1_024;

@@ -52,6 +52,15 @@ export class IdMap<T> {
   }
 }
 
+const segmentsPerCycle = 16;
+
+/**
+ * Equal segments would fill or empty at the same rate, and all be copied at the same time. Their widths
+ * therefore rise from 0.75 to 1.5 times the mean within each cycle.
+ */
 function segmentOf(id: number): number {
-  return Math.floor(id / idsPerSegment);
+  const position = id / (segmentsPerCycle * idsPerSegment);
+  const cycle = Math.floor(position);
+  const share = position - cycle;
+  return segmentsPerCycle * cycle + Math.floor((segmentsPerCycle * share * (4 - share)) / 3);
 }

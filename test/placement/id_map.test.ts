@@ -27,6 +27,20 @@ t.test('an IdMap has the entries of a Map, and a paused iteration visits those t
   t.ok([...model].every(([id, value]) => map.get(id) === value));
 });
 
+t.test('the segments of an IdMap differ in size, so that they are not copied at the same time', async (t) => {
+  const map = new IdMap<number>();
+  for (let id = 0; id < 16 * idsPerSegment; id += idsPerSegment / 128) map.set(id, id);
+  const sizes: number[] = [];
+  for (let [first] = map.keys(); first !== undefined; [first] = map.keys()) {
+    map.moveRangeToEnd(first);
+    const segment = [...map.keys()].slice([...map.keys()].indexOf(first));
+    for (const id of segment) map.delete(id);
+    sizes.push(segment.length);
+  }
+  t.equal(new Set(sizes).size, 16);
+  t.ok(Math.max(...sizes) <= 1.5 * 128);
+});
+
 t.test('the oldest dropped shards are forgotten above the limits', async (t) => {
   const shard = (shardId: number, keyspaceId: number): ShardRecord => ({ shardId, keyspaceId }) as ShardRecord;
   const dropped = new DroppedShards();
