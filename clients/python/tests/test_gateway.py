@@ -69,6 +69,19 @@ async def test_a_cluster_without_the_service_is_reported(fake: FakeCluster) -> N
         await anext(fake.client.range())
 
 
+async def test_an_old_store_is_left_for_one_that_was_restarted(fake: FakeCluster) -> None:
+    page = fake.page(fake.shards)
+    page.stores.add(store_id=2, address=fake.address)
+    fake.list_routes = lambda _: page
+    commit = asyncio.create_task(fake.client.atomic().put("a", 1).commit())
+    at_old_store = await fake.next_call()
+    (restarted,) = (one for one in fake.client._cluster.stores.values() if one is not fake.client._gateway._current())
+    restarted.problem = "it closed the stream"
+    at_old_store.send(grpc.StatusCode.UNIMPLEMENTED)
+    result, _ = await asyncio.gather(commit, respond(fake, [pb.WriteResponse(applied=True), grpc.StatusCode.OK]))
+    assert result
+
+
 async def test_a_resumed_watch_of_a_range_delivers_only_what_it_missed(fake: FakeCluster) -> None:
     first = [[put(b"a", 1), put(b"b", 1), put(b"c", 1)], [], BROKEN]
     second = [[put(b"a", 1)], BROKEN]

@@ -140,9 +140,10 @@ class Failover:
         """Moves on to the next store and backs off. Returns false if the error is final."""
         self.last_error = error
         if error.reason == "NO_GATEWAY" and self._store is not None:
-            # During a rolling upgrade, another store may have the service.
+            # During a rolling upgrade, another store may have the service. That includes a store whose
+            # connection was lost, because the upgrade restarts it.
             self._outdated.add(self._store.id)
-            if self._outdated >= {one.id for one in self._gateway.cluster.stores.values() if one.problem is None}:
+            if self._outdated.issuperset(self._gateway.cluster.stores):
                 return False
         elif error.code == "CLIENT_OVERLOADED" and error.details.get("limit") == "streams" and self._store is not None:
             if self._store.id in self._full:
