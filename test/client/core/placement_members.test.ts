@@ -3,6 +3,7 @@ import { Server, ServerCredentials, status } from '@grpc/grpc-js';
 import type { Test } from 'tap';
 import t from 'tap';
 import { MemberList } from '../../../src/gen/skerry/v1/members.js';
+import { must } from '../../../src/base/assert.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { sleep, type Runtime } from '../../../src/base/runtime.js';
 import {
@@ -18,8 +19,10 @@ import { GetClusterInfoResponse, PlacementService } from '../../../src/gen/skerr
 import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import { MockServers, failure } from '../support/mock_servers.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { startCluster } from '../../../src/testing/index.js';
 import { errorOf } from '../support/set_up.js';
-import type { Dial } from '../../../src/net/rpc/channel.js';
+import { assertRejects } from '../../support/assertions.js';
+import { type Dial, RpcError } from '../../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 
 const runtime = nodeRuntime();
@@ -283,4 +286,30 @@ t.test('the reason for a rejected connection is reported although later attempts
   );
   t.strictSame([error.code, rejecting.calls()], ['PLACEMENT_UNAVAILABLE', 3]);
   t.match(error.message, /this port requires TLS/);
+});
+
+t.test('a timeout of the first use of the default keyspace names the lack of stores as a cause', async (t) => {
+  const cluster = await startCluster({ stores: 1 });
+  t.teardown(() => cluster.stop());
+  // Over gRPC, placement does not know the deadline, and waits for stores for longer than an attempt lasts.
+  const dial: Dial = (address) => {
+    const channel = must(cluster.connection.dial, 'a dial function')(address);
+    const unary = channel.unary.bind(channel);
+    channel.unary = (method, ...rest) =>
+      method.path === PlacementService.getKeyspace.path
+        ? Promise.reject(new RpcError('deadline', 'no response'))
+        : unary(method, ...rest);
+    return channel;
+  };
+  const fails = (keyspace: string, message: RegExp): Promise<unknown> =>
+    assertRejects(t, SkerryClient.connect({ ...cluster.connection, dial, keyspace }), {
+      code: 'PLACEMENT_UNAVAILABLE',
+      retryable: true,
+      message,
+    });
+  await Promise.all([
+    fails('default', /start three stores, or run `skerry keyspace create default --replicas 1`$/),
+    fails('orders', /running at these addresses$/),
+    cluster.advance(60_000),
+  ]);
 });

@@ -100,11 +100,12 @@ export class PlacementClient {
   }
 
   async keyspace(name: string, deadlineMs: number, isRestore?: boolean): Promise<Keyspace> {
-    const { keyspace } = await this.members.call(
-      PlacementService.getKeyspace,
-      { clusterId: this.clusterId, name, isRestore },
-      { deadlineMs, repeatable: true },
-    );
+    const request = { clusterId: this.clusterId, name, isRestore };
+    const { keyspace } = await this.members
+      .call(PlacementService.getKeyspace, request, { deadlineMs, repeatable: true })
+      .catch((error: unknown) => {
+        throw name === 'default' ? explainFirstUse(error) : error;
+      });
     if (keyspace === undefined) throw new SkerryError('INTERNAL', 'the placement service returned no keyspace');
     return keyspace;
   }
@@ -234,4 +235,13 @@ async function findCluster(
     }
     await sleep(runtime, pauseMs);
   }
+}
+
+/** Placement does not respond while it waits for the stores on which to create the keyspace `default`. */
+function explainFirstUse(error: unknown): unknown {
+  if (!(error instanceof SkerryError) || error.code !== 'PLACEMENT_UNAVAILABLE') return error;
+  const cause = 'if they are, placement may be waiting for enough stores to create the keyspace default';
+  const remedy = 'start three stores, or run `skerry keyspace create default --replicas 1`';
+  const { code, message, retryable, details } = error;
+  return new SkerryError(code, `${message}; ${cause}: ${remedy}`, { cause: error, retryable, details });
 }
