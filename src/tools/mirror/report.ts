@@ -1,5 +1,5 @@
 import { SkerryError } from '../../client/index.js';
-import { type MirrorReport, mirrorReportPrefix } from '../../model/mirror_report.js';
+import { type MirrorReport, mirrorReportPrefix, readMirrorReport } from '../../model/mirror_report.js';
 import { type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 
@@ -32,4 +32,11 @@ export async function saveReport(
     if (!(error instanceof SkerryError)) throw error;
     log(`could not update the metrics of keyspace ${name} in its cluster: ${error.message}`);
   }
+}
+
+/** Returns the problem in the last report on the standby, or null. @throws SkerryError */
+export async function readProblem({ cluster, name }: ReportOptions, keyspaceId: number): Promise<string | null> {
+  const entry = await cluster.meta.get(mirrorReportPrefix + name);
+  const report = entry === null ? null : readMirrorReport(entry.value);
+  return report?.keyspaceId === keyspaceId ? report.problem : null;
 }

@@ -84,7 +84,15 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   assertMatch(t, await first.exit, { code: 0, stderr: /^copying .*\n.*entries copied.*\nfollowing .*\n$/ });
   assertMatch(t, await run(atStandby, 'mirror status'), { stdout: /MIRROR RUNNING +no/ });
 
+  for (const line of ['history off orders', 'history set orders --retain 1h']) await run(atSource, `keyspace ${line}`);
+  assertMatch(t, await start().exit, { code: 6, stderr: /no longer reaches back/ });
+  const expired = /PROBLEM +.*no longer reaches back.*skerry mirror reset/;
+  assertMatch(t, await run(atStandby, 'mirror status'), { code: 0, stdout: expired }, 'the status names the cause');
+  assertMatch(t, await run(mirrorUser, 'mirror reset --confirm orders'), { code: 0 });
+  assertMatch(t, JSON.parse((await run(atStandby, 'mirror status --output json')).stdout), { problem: null });
+
   const second = start();
+  await arrives('first');
   assertMatch(
     t,
     await run(mirrorUser, 'mirror promote'),

@@ -16,6 +16,7 @@ import {
   rehearseSwitchover,
   switchOver,
 } from '../../mirror/promote.js';
+import { readProblem } from '../../mirror/report.js';
 import { atSource, isSourceError, type SourceOptions } from '../../mirror/source.js';
 import { checkStandbyOf, inspect, resetStandby, type StandbyOptions } from '../../mirror/standby.js';
 import {
@@ -203,15 +204,28 @@ function runCommand(): Command {
     });
 }
 
+/** Reading the standby needs no grant on the metadata table, so the status does not fail without one. */
+async function findProblem(standby: StandbyOptions, keyspaceId: number): Promise<string | null> {
+  try {
+    return await readProblem(standby, keyspaceId);
+  } catch (error) {
+    if (!(error instanceof SkerryError)) throw error;
+    message(`it is unknown whether the mirror has reported a problem: ${error.message}`);
+    return null;
+  }
+}
+
 function statusCommand(): Command {
   return new Command('status')
     .description('show the role of a keyspace, and how far a standby is behind its source')
     .addOption(keyspaceOption())
     .action((flags: MirrorFlags, command: Command) =>
-      withStandby(flags, command, async ({ cluster, name }) => {
-        const client = await cluster.connect(name);
+      withStandby(flags, command, async (standby) => {
+        const client = await standby.cluster.connect(standby.name);
         const state = await inspect(client).finally(() => client.close());
-        await printOne(statusView(name, state), statusColumns);
+        const problem = isStandby(state.record) ? await findProblem(standby, client.keyspaceId) : null;
+        const problemColumns = problem === null ? [] : [{ title: 'PROBLEM', value: () => problem }];
+        await printOne({ ...statusView(standby.name, state), problem }, [...statusColumns, ...problemColumns]);
         for (const note of listStatusNotes(state)) message(note);
       }),
     );
