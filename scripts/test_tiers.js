@@ -42,6 +42,7 @@ export const nightlyParts = {
       'tools/backup/model.',
       'tools/mirror/kills.',
       'tools/mirror/large_writes.',
+      'tools/mirror/partial_rollback.',
       'tools/salvage/crashes.',
     ],
   },

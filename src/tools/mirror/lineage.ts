@@ -24,8 +24,11 @@ import { changeBytes } from './read_ahead.js';
  *
  * The source stores nothing for this. The check needs only the grant to read, and works with any release.
  *
- * Known limitation: if only some shards went back, and the others kept more than `lineageCheckBytes` of later
- * changes, the digest can match. The stores' own lineages detect such a restore (src/model/lineage.ts).
+ * If only some shards went back, the others may have many later changes. The check therefore also reaches
+ * back to the lowest revision of any shard, and must come before the caller closes a revision of the source.
+ *
+ * Known limitation: a write or a closed revision raises such a shard's revision again. If that happens first,
+ * and the other shards kept more than `lineageCheckBytes` of later changes, the digest can match.
  */
 
 /** The change log of a source. */
@@ -66,11 +69,20 @@ export async function startLineage(log: SourceLog, upTo: number, isPartial: bool
   }
 }
 
-/** Returns where the source's history differs from a lineage, or null if it continues it. */
-export async function findFork(log: SourceLog, lineage: MirrorLineage): Promise<LineageFork | null> {
+/**
+ * Returns where the source's history differs from a lineage, or null if it continues it. `lowestRevision` is
+ * that of the source's shards.
+ */
+export async function findFork(
+  log: SourceLog,
+  lineage: MirrorLineage,
+  lowestRevision = Infinity,
+): Promise<LineageFork | null> {
   const last = lastMark(lineage);
   const marks = lineage.marks.filter(({ revision }) => revision >= log.availableAfter);
-  const start = marks.findLast(({ bytes }) => last.bytes - bytes >= lineageCheckBytes) ?? marks[0] ?? last;
+  const isFarEnough = ({ revision, bytes }: LineageMark): boolean =>
+    last.bytes - bytes >= lineageCheckBytes && revision <= lowestRevision;
+  const start = marks.findLast(isFarEnough) ?? marks[0] ?? last;
   let found = start;
   for await (const { changes } of log.read(Math.max(start.revision, log.availableAfter), lineage.upTo))
     found = addChanges(found, changes);
@@ -81,7 +93,8 @@ export async function findFork(log: SourceLog, lineage: MirrorLineage): Promise<
   let upTo = lineage.upTo;
   for (const mark of marks.filter(({ bytes }) => bytes > 0).reverse()) {
     if (!(await hasMark(mark))) upTo = mark.revision;
-    else return { after: mark === last ? 0 : mark.revision, upTo };
+    // A mark above the revision of a shard is a change of another shard, and not a common point.
+    else if (mark.revision <= lowestRevision) return { after: mark === last ? 0 : mark.revision, upTo };
   }
   return { after: 0, upTo };
 }

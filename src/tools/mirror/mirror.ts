@@ -27,6 +27,7 @@ import {
 import { saveReport, switchoverProblem, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
 import { adopt, findEntries, findStandby, inspect, openStandby, type StandbyOptions } from './standby.js';
+import { verifyLineage } from './verify_lineage.js';
 
 /**
  * `skerry mirror` keeps a standby keyspace in step with a source keyspace, usually in another cluster. It is
@@ -297,6 +298,8 @@ class Mirror {
       if (!claim.found.isUniform || lineage !== claim.record.lineage) await claim.publish({ lineage });
     }
     this.#record = claim.record;
+    // This comes first, because a cut hides that a shard has gone back.
+    if (claim.record.role === MirrorRole.STANDBY) await verifyLineage(claim, this.#source);
     await this.#source.cut(claim.signal);
   }
 

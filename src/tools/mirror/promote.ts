@@ -22,6 +22,7 @@ import {
 import { saveReport, switchoverProblem, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
 import { inspect, type StandbyOptions } from './standby.js';
+import { verifyLineage } from './verify_lineage.js';
 
 /**
  * Makes a standby writable. A planned switchover has these steps, and a forced promotion only 1 and 4.
@@ -103,7 +104,8 @@ export async function rehearseSwitchover(options: StandbyOptions & SourceOptions
     const state = await inspect(client);
     await checkSwitchover(source, client, state, options.name);
     const lineage = state.record?.role === MirrorRole.STANDBY ? state.record.lineage : undefined;
-    const fork = lineage === undefined ? null : await findFork(await source.openLog(), lineage);
+    const fork =
+      lineage === undefined ? null : await findFork(await source.openLog(), lineage, source.state.lowestRevision);
     if (fork !== null) throw forkRefusal(fork, options.name);
     return state;
   } finally {
@@ -219,6 +221,8 @@ async function handOver(
   options: StandbyOptions,
 ): Promise<void> {
   const { runtime } = claim.client;
+  // This comes first, because a claim or a cut of the source hides that a shard has gone back.
+  await verifyLineage(claim, source);
   // What can fail for lack of a grant or a cluster version comes before the source is frozen.
   const sourceClaim = await atSource(KeyspaceClaim.take(source.client, source.state));
   try {

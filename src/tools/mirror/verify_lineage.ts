@@ -24,11 +24,14 @@ export function isVerified(claim: KeyspaceClaim, source: MirrorSource): boolean 
 export async function verifyLineage(claim: KeyspaceClaim, source: MirrorSource): Promise<MirrorLineage> {
   const { lineage: stored, cursor, role } = claim.record;
   if (stored !== undefined && isVerified(claim, source)) return stored;
+  let lowestRevision = Infinity;
   for (let check = 1; check <= lineageChecksMax; check++) {
     const connections = source.client.mirror.connectionsOpened;
     const log = await source.openLog(claim.signal);
+    // An earlier check has raised the revisions of the shards that it read.
+    lowestRevision = Math.min(lowestRevision, source.state.lowestRevision);
     const lineage = stored ?? (await startLineage(log, cursor, true));
-    const fork = stored === undefined ? null : await findFork(log, stored);
+    const fork = stored === undefined ? null : await findFork(log, stored, lowestRevision);
     if (source.client.mirror.connectionsOpened !== connections) continue;
     if (fork === null) {
       if (stored === undefined) await claim.commit([], { lineage });

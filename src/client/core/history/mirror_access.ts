@@ -37,6 +37,8 @@ export interface MirrorState {
   /** The lowest time and the highest revision of the shards. */
   readonly timeMs: number;
   readonly revision: number;
+  /** It is below a revision that was closed only if a shard has gone back to an older copy. */
+  readonly lowestRevision: number;
   /** How far the revision of any shard is ahead of its time. */
   readonly revisionLeadMs: number;
   readonly shards: number;
@@ -184,6 +186,7 @@ function combine(results: readonly HistoryResult[]): MirrorState {
     hasRecoveredShard: hasCursor && results.some(({ mirror }) => mirror?.record?.isDamaged ?? true),
     timeMs: lowest(({ timeMs }) => timeMs),
     revision: highest(results.map(({ revision }) => revision)),
+    lowestRevision: lowest(({ revision }) => revision),
     revisionLeadMs: highest(results.map(({ revision, timeMs }) => revision / 1000 - timeMs)),
     shards: results.length,
     retainMs: lowest(({ retainMs }) => retainMs),

@@ -33,8 +33,8 @@ export class ModelSite {
     this.#close = () => [admin, meta].forEach((client) => client.close());
   }
 
-  static async start(clock: VirtualClock, seed: number): Promise<ModelSite> {
-    const shape = { stores: 1, placements: 1, clockDrift: 0, syncMs: 0, diskBytes: 2 ** 32 };
+  static async start(clock: VirtualClock, seed: number, stores = 1): Promise<ModelSite> {
+    const shape = { stores, placements: 1, clockDrift: 0, syncMs: 0, diskBytes: 2 ** 32 };
     const unexpected = (error: Error): never => {
       throw error;
     };
