@@ -8,7 +8,7 @@ import { type OptionsOf, parseSelection, workload } from './support/workload.js'
 
 const operationNames = ['put', 'get'] as const;
 const peerNames = ['etcd', 'dragonboat'] as const;
-const clientNames = ['bytes', 'json', 'go', 'grpc'] as const;
+const clientNames = ['bytes', 'json', 'go', 'gateway'] as const;
 /** The least ratios of Skerry's Go client to etcd's, with `goalCallers` callers. */
 const goClientGoals = { put: 1.5, get: 4 } as const;
 const goalCallers = 256;
@@ -19,6 +19,7 @@ const specs = {
   peers: { kind: 'text', about: 'systems to compare with', default: peerNames.join(',') },
   clients: { kind: 'text', about: "Skerry's clients to measure", default: clientNames.join(',') },
   uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
+  quorum: { kind: 'text', about: 'also measure gets without leases', default: 'yes', among: ['yes', 'no'] },
   shards: { kind: 'integer', about: 'shards of Skerry and dragonboat', default: 64, min: 1, max: 1_024 },
   keys: { kind: 'integer', about: 'distinct keys', default: 10_000, min: 1, max: 100_000_000 },
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 81, max: 65_536 },
@@ -32,14 +33,14 @@ interface Contender extends System {
   readonly name: string;
   readonly isPeer: boolean;
   readonly operations: readonly string[];
-  /** Selects the byte-level variant of an operation in the Node.js load generator. */
+  /** Selects a variant of the operation in the load generator. */
   readonly suffix?: string;
 }
 
 /**
  * `npm run bench -- compare` measures durable puts and linearizable gets of Skerry, etcd and dragonboat. Each
  * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
- * and JSON values, by its Go client, and by unary gRPC calls from Go. All systems run at the same time and
+ * and JSON values, by its Go client, and by calls of its gateway from Go. All systems run at the same time and
  * take the load in alternating rounds. It needs Go, and etcd on the PATH.
  */
 export const run = workload('compare', specs, async (options, report) => {
@@ -92,7 +93,7 @@ async function startContenders(
   const clients = parseSelection('clients', options.clients, clientNames);
   if (peers.includes('etcd')) await requireEtcd();
   if (peers.includes('dragonboat')) buildGoPrograms('load', 'dragonboat');
-  else if (peers.length > 0 || clients.includes('go') || clients.includes('grpc')) buildGoPrograms('load');
+  else if (peers.length > 0 || clients.includes('go') || clients.includes('gateway')) buildGoPrograms('load');
 
   const fill = async ({ generators }: System, operation: string): Promise<void> => {
     await must(generators[0], 'a load generator').fill(operation, { keys: options.keys, valueBytes: options.value });
@@ -100,6 +101,7 @@ async function startContenders(
   const startSkerry = async (
     label: string,
     operations: readonly string[],
+    clients: readonly string[],
     ...storeFlags: string[]
   ): Promise<Contender[]> => {
     const skerry = await systems.startSkerry({ shards, storeFlags });
@@ -107,11 +109,17 @@ async function startContenders(
     if (clients.includes('json')) await fill(skerry, 'fill');
     console.log(`${label} is loaded`);
     const common = { ...skerry, isPeer: false, operations };
+    const gateway = clients.includes('gateway')
+      ? { ...common, ...(await skerry.startGatewayClient()), name: `${label} gateway` }
+      : null;
     return [
       ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
       ...(clients.includes('json') ? [{ ...common, name: `${label} JSON` }] : []),
       ...(clients.includes('go') ? [{ ...common, ...(await skerry.startGoClient()), name: `${label} Go` }] : []),
-      ...(clients.includes('grpc') ? [{ ...common, ...(await skerry.startGrpcClient()), name: `${label} gRPC` }] : []),
+      ...(gateway === null ? [] : [gateway]),
+      ...(gateway !== null && operations.includes('put')
+        ? [{ ...gateway, name: `${label} idempotent gateway`, operations: ['put'], suffix: ' once' }]
+        : []),
     ];
   };
   const startPeer = async (name: (typeof peerNames)[number]): Promise<Contender[]> => {
@@ -120,9 +128,13 @@ async function startContenders(
     console.log(`${name} is loaded`);
     return [{ name, ...peer, isPeer: true, operations: operationNames }];
   };
-  const starts = [startSkerry('Skerry', operationNames)];
+  const starts = [startSkerry('Skerry', operationNames, clients)];
+  const fewerClients = clients.length === 1 ? clients : clients.filter((client) => client !== 'bytes');
   if (measuresGets && options.uncached === 'yes') {
-    starts.push(startSkerry('Skerry uncached', ['get'], '--engine-value-cache-bytes', '0'));
+    starts.push(startSkerry('Skerry uncached', ['get'], fewerClients, '--engine-value-cache-bytes', '0'));
+  }
+  if (measuresGets && options.quorum === 'yes') {
+    starts.push(startSkerry('Skerry quorum', ['get'], fewerClients, '--raft-leases=false'));
   }
   starts.push(...peers.map(startPeer));
   // Let every start finish before reporting a failure, so that all processes are known and can be stopped.

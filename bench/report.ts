@@ -18,8 +18,8 @@ import { computeSpread } from './support/report.js';
  * none` only fills in the template. A section without results stays as it is.
  */
 const workloads: Readonly<Record<string, string>> = {
-  puts: 'compare --operations put --callers 256 --rounds 9 --warmup 10',
-  putLoads: 'compare --operations put --callers 1,1024 --rounds 7 --warmup 6',
+  puts: 'compare --operations put --callers 256 --rounds 7 --warmup 8',
+  putLoads: 'compare --operations put --callers 1,1024 --rounds 5 --warmup 6',
   gets: 'compare --operations get --callers 256 --rounds 7 --warmup 6',
   python: 'python',
   redis: 'redis-routing --commands get,mget --outstanding 256',
@@ -32,7 +32,7 @@ const workloads: Readonly<Record<string, string>> = {
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
   failover: 'failover --shards 10000 --runs 1',
-  slowStore: 'slow-store --warmup 25 --runs 3',
+  slowStore: 'slow-store --runs 3',
   localReads: 'local-reads',
   mirror: 'mirror',
   lease: 'lease --runs 3',
@@ -58,7 +58,8 @@ const chartLabels = {
   'Skerry JSON': 'Skerry, connect()',
   'Skerry bytes': 'Skerry, byte-level',
   'Skerry Go': 'Skerry, Go client',
-  'Skerry gRPC': 'Skerry, unary Kv',
+  'Skerry quorum Go': 'Skerry, Go, no leases',
+  'Skerry gateway': 'Skerry, gateway',
   'etcd*': 'etcd, Go client',
   dragonboat: 'dragonboat',
 };

@@ -5,6 +5,7 @@ go 1.26.0
 require (
 	github.com/lni/dragonboat/v4 v4.0.0-20221229082114-168790480b9e
 	go.etcd.io/etcd/client/v3 v3.6.17
+	go.uber.org/zap v1.27.0
 	google.golang.org/grpc v1.84.0
 	google.golang.org/protobuf v1.36.12
 	skerry v0.0.0
@@ -53,7 +54,6 @@ require (
 	go.etcd.io/etcd/api/v3 v3.6.17 // indirect
 	go.etcd.io/etcd/client/pkg/v3 v3.6.17 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
-	go.uber.org/zap v1.27.0 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/exp v0.0.0-20200513190911-00229845015e // indirect
 	golang.org/x/net v0.62.0 // indirect

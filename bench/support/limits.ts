@@ -27,9 +27,8 @@ export const settleSeconds = 0.3;
  */
 export const warmupTurnSeconds = 2;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 310;
-/** The intervals at which a failover and the marking of a slow store are polled for, in milliseconds. */
-export const failoverPollMs = 50;
+export const pageLinesMax = 340;
+/** The interval at which the marking of a slow store is polled for, in milliseconds. */
 export const slowMarkPollMs = 250;
 /** How long compaction may take to catch up after a load. */
 export const compactionMsMax = 30 * 60_000;

@@ -2,20 +2,27 @@ package main
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"strconv"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
 )
 
-// etcd uses the official Go client. All connections go to the leader, which is the fastest route.
+// retryPause separates two attempts, so that a member that rejects calls at once is not flooded.
+const retryPause = 25 * time.Millisecond
+
+// etcd uses the official Go client.
 type etcd []*clientv3.Client
 
-func connectEtcd(leader string) (etcd, error) {
+func connectEtcd(members []string) (etcd, error) {
 	clients := make(etcd, connections)
 	for i := range clients {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{leader}, DialTimeout: callTimeout})
+		// The default logger would write a line for each failed attempt.
+		client, err := clientv3.New(clientv3.Config{Endpoints: members, DialTimeout: callTimeout, Logger: zap.NewNop()})
 		if err != nil {
 			return nil, err
 		}
@@ -27,26 +34,46 @@ func connectEtcd(leader string) (etcd, error) {
 func (e etcd) run(r request) (*recorder, error) {
 	run := newRecorder(r)
 	value := string(run.value)
+	put := func(ctx context.Context, caller, key int) error {
+		_, err := e[caller%len(e)].Put(ctx, string(appendKey(nil, key)), value)
+		return err
+	}
+	get := func(ctx context.Context, caller, key int) error {
+		response, err := e[caller%len(e)].Get(ctx, string(appendKey(nil, key)))
+		if err == nil && len(response.Kvs) == 0 {
+			return errMissingKey
+		}
+		return err
+	}
 	switch r.Operation {
 	case "fill", "put":
-		return run.runCallers(func(ctx context.Context, caller, key int) error {
-			_, err := e[caller%len(e)].Put(ctx, string(appendKey(nil, key)), value)
-			return err
-		}), nil
+		return run.runCallers(put), nil
 	case "get":
-		return run.runCallers(func(ctx context.Context, caller, key int) error {
-			response, err := e[caller%len(e)].Get(ctx, string(appendKey(nil, key)))
-			if err == nil && len(response.Kvs) == 0 {
-				return errMissingKey
-			}
-			return err
-		}), nil
+		return run.runCallers(get), nil
+	case "put or get":
+		return run.runCallers(withRetries(run.putOrGet(put, get), time.Duration(r.AttemptMs)*time.Millisecond)), nil
 	case "transfer":
 		return run.runCallers(func(ctx context.Context, caller, from int) error {
 			return transfer(ctx, e[caller%len(e)], from, (from+1+rand.IntN(r.Keys-1))%r.Keys)
 		}), nil
 	}
 	return nil, unknownOperation(r)
+}
+
+// withRetries repeats a call that fails or takes longer than an attempt. A member reports a call that it has
+// forwarded to a lost leader only after 7 seconds.
+func withRetries(call callFunc, attempt time.Duration) callFunc {
+	return func(ctx context.Context, caller, key int) error {
+		for {
+			attemptCtx, cancel := context.WithTimeout(ctx, attempt)
+			err := call(attemptCtx, caller, key)
+			cancel()
+			if err == nil || errors.Is(err, errMissingKey) || ctx.Err() != nil {
+				return err
+			}
+			time.Sleep(retryPause)
+		}
+	}
 }
 
 // transfer moves one unit between two accounts with etcd's STM, which reads both in one round trip. An

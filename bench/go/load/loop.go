@@ -27,7 +27,11 @@ type result struct {
 	FirstError string  `json:"firstError"`
 	P50Ms      float64 `json:"p50Ms"`
 	P99Ms      float64 `json:"p99Ms"`
+	LongestMs  float64 `json:"longestMs"`
 }
+
+// callFunc makes one call for the key with this number.
+type callFunc func(ctx context.Context, caller, key int) error
 
 // recorder chooses the keys of a run, decides when it ends, and collects the outcomes of its calls.
 type recorder struct {
@@ -82,12 +86,50 @@ func (r *recorder) result() result {
 		slices.Sort(r.latencies)
 		r.counts.P50Ms = r.latencies[count/2].Seconds() * 1000
 		r.counts.P99Ms = r.latencies[count*99/100].Seconds() * 1000
+		r.counts.LongestMs = r.latencies[count-1].Seconds() * 1000
 	}
 	return r.counts
 }
 
-// runCallers runs one goroutine per caller, each of which makes one call after another.
-func (r *recorder) runCallers(call func(ctx context.Context, caller, key int) error) *recorder {
+// putOrGet makes half of the calls puts. They write other keys than the gets read, so that the gets are not
+// served from memtables.
+func (r *recorder) putOrGet(put, get callFunc) callFunc {
+	return func(ctx context.Context, caller, key int) error {
+		if caller%2 == 0 {
+			return put(ctx, caller/2, r.request.Keys+key)
+		}
+		return get(ctx, caller/2, key)
+	}
+}
+
+// runAtRate starts calls at a fixed rate, however many are waiting. A latency counts from the time at which
+// the call was due.
+func (r *recorder) runAtRate(call callFunc) *recorder {
+	interval := time.Duration(float64(time.Second) / r.request.Rate)
+	var calls sync.WaitGroup
+	for caller, first := 0, time.Now(); ; caller++ {
+		due := first.Add(time.Duration(caller) * interval)
+		key, more := r.nextKey(due)
+		if !more {
+			calls.Wait()
+			return r
+		}
+		time.Sleep(time.Until(due))
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+			defer cancel()
+			err := call(ctx, caller, key)
+			r.record(due, time.Now(), err)
+		})
+	}
+}
+
+// runCallers runs one goroutine per caller, each of which makes one call after another. If the request has a
+// rate, each call is made by a new caller instead.
+func (r *recorder) runCallers(call callFunc) *recorder {
+	if r.request.Rate > 0 {
+		return r.runAtRate(call)
+	}
 	// One cancellation for the whole run is cheaper than a timer and a deadline header for each call.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

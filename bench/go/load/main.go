@@ -1,4 +1,4 @@
-// Command load generates closed-loop load for etcd, for the dragonboat server and for Skerry.
+// Command load generates load for etcd, for the dragonboat server and for Skerry.
 //
 // It reads one JSON request per line from stdin and writes one JSON result per line to stdout, as described
 // in bench/support/load/protocol.ts. It exits when stdin ends.
@@ -20,6 +20,7 @@ type request struct {
 	Operation                 string
 	Callers, Keys, ValueBytes int
 	SettleSeconds, Seconds    float64
+	Rate, AttemptMs           float64
 }
 
 // generator runs requests against one system. The operation "fill" writes every key once.
@@ -28,13 +29,12 @@ type generator interface {
 }
 
 func main() {
-	system := flag.String("system", "", "etcd, dragonboat, skerry (its Go client) or skerry-unary")
+	system := flag.String("system", "", "etcd, dragonboat, skerry (its Go client) or skerry-gateway")
 	addresses := flag.String("addresses", "", "the addresses of the servers, separated by commas")
-	cluster := flag.Uint64("cluster", 0, "Skerry's cluster id, for skerry-unary")
-	keyspace := flag.Uint64("keyspace", 0, "Skerry's keyspace id, for skerry-unary")
+	keyspace := flag.String("keyspace", "default", "the keyspace, for skerry")
 	flag.Parse()
 	debug.SetGCPercent(400)
-	g, err := connect(*system, strings.Split(*addresses, ","), *cluster, *keyspace)
+	g, err := connect(*system, strings.Split(*addresses, ","), *keyspace)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -57,16 +57,16 @@ func main() {
 	}
 }
 
-func connect(system string, addresses []string, cluster, keyspace uint64) (generator, error) {
+func connect(system string, addresses []string, keyspace string) (generator, error) {
 	switch system {
 	case "etcd":
-		return connectEtcd(addresses[0])
+		return connectEtcd(addresses)
 	case "dragonboat":
 		return connectDragonboat(addresses)
 	case "skerry":
-		return connectSkerry(addresses)
-	case "skerry-unary":
-		return connectSkerryUnary(addresses, cluster, keyspace)
+		return connectSkerry(addresses, keyspace)
+	case "skerry-gateway":
+		return connectSkerryGateway(addresses)
 	}
-	return nil, fmt.Errorf("-system must be etcd, dragonboat, skerry or skerry-unary, not %q", system)
+	return nil, fmt.Errorf("-system must be etcd, dragonboat, skerry or skerry-gateway, not %q", system)
 }

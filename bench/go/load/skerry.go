@@ -10,24 +10,28 @@ import (
 // skerryClient uses Skerry's Go client with its default settings. All callers share one client.
 type skerryClient struct{ client *skerry.Client }
 
-func connectSkerry(placement []string) (skerryClient, error) {
-	client, err := skerry.Connect(context.Background(), skerry.Config{Placement: placement})
+func connectSkerry(placement []string, keyspace string) (skerryClient, error) {
+	client, err := skerry.Connect(context.Background(), skerry.Config{Placement: placement, Keyspace: keyspace})
 	return skerryClient{client}, err
 }
 
 func (s skerryClient) run(r request) (*recorder, error) {
 	run := newRecorder(r)
+	put := func(ctx context.Context, _, key int) error {
+		_, err := s.client.Put(ctx, string(appendKey(nil, key)), run.value)
+		return err
+	}
+	get := func(ctx context.Context, _, key int) error {
+		_, err := s.client.Get(ctx, string(appendKey(nil, key)))
+		return err
+	}
 	switch r.Operation {
-	case "put":
-		return run.runCallers(func(ctx context.Context, _, key int) error {
-			_, err := s.client.Put(ctx, string(appendKey(nil, key)), run.value)
-			return err
-		}), nil
+	case "fill", "put":
+		return run.runCallers(put), nil
 	case "get":
-		return run.runCallers(func(ctx context.Context, _, key int) error {
-			_, err := s.client.Get(ctx, string(appendKey(nil, key)))
-			return err
-		}), nil
+		return run.runCallers(get), nil
+	case "put or get":
+		return run.runCallers(run.putOrGet(put, get)), nil
 	case "checked update":
 		return run.runCallers(func(ctx context.Context, _, _ int) error { return s.updateWithCheck(ctx) }), nil
 	}

@@ -12,6 +12,10 @@ export const loadRequest = z.object({
   callers: z.number(),
   /** If true, each caller of the Node.js generator has its own client and connections. */
   clientPerCaller: z.boolean().optional(),
+  /** If set, the Go generator starts this many calls per second instead, however many are waiting. */
+  rate: z.number().optional(),
+  /** The time after which the Go generator repeats a "put or get" of etcd. */
+  attemptMs: z.number().optional(),
   keys: z.number(),
   valueBytes: z.number(),
   /** How long the load runs before the measured interval begins. */
@@ -31,5 +35,7 @@ export const loadResult = z.object({
   /** The latency of the successful calls that finished after the measured interval began. */
   p50Ms: z.number(),
   p99Ms: z.number(),
+  /** Only the Go generator reports it. */
+  longestMs: z.number().optional(),
 });
 export type LoadResult = z.infer<typeof loadResult>;

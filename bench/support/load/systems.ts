@@ -24,8 +24,8 @@ export interface Skerry extends System {
   startClients(count: number): Promise<System>;
   /** Starts Skerry's Go client. */
   startGoClient(): Promise<System>;
-  /** Starts a Go client that makes unary gRPC calls. */
-  startGrpcClient(): Promise<System>;
+  /** Starts a Go client that calls the gateway. */
+  startGatewayClient(): Promise<System>;
   /** Starts an asyncio process that uses the Python client, or makes unary calls. */
   startPythonClient(python: string, kind: 'client' | 'unary'): Promise<System>;
 }
@@ -48,6 +48,16 @@ export function buildGoPrograms(...names: readonly ('load' | 'dragonboat')[]): v
     );
   }
   if (status !== 0) throw new UsageError('The programs in bench/go did not build. They need Go 1.26 and a C compiler.');
+}
+
+/** Starts bench/go/load, which buildGoPrograms() has built. */
+export function startGoGenerator(
+  system: string,
+  addresses: readonly string[],
+  ...flags: string[]
+): Promise<LoadGenerator> {
+  const args = [`-system=${system}`, `-addresses=${addresses.join(',')}`, ...flags];
+  return LoadGenerator.start(join(goBinaries, 'load'), args);
 }
 
 /** Returns an interpreter with the dependencies of the Python client. @throws UsageError if there is none */
@@ -75,28 +85,25 @@ export class Systems implements AsyncDisposable {
     const clientUrl = pathToFileURL(join(root, 'dist', 'src', 'client', 'index.js')).href;
     const args = [fileURLToPath(new URL('./node_generator.js', import.meta.url)), clientUrl, cluster.placement];
     const startClients = async (count: number): Promise<System> => {
-      const started = Array.from({ length: count }, () => this.#startGenerator(process.execPath, args));
+      const started = Array.from({ length: count }, () => this.#own(LoadGenerator.start(process.execPath, args)));
       return { generators: await Promise.all(started), serverPids };
     };
     const startGoClient = async (): Promise<System> => {
-      return { generators: [await this.#startGoGenerator('skerry', cluster.placementAddresses)], serverPids };
+      return { generators: [await this.#own(startGoGenerator('skerry', cluster.placementAddresses))], serverPids };
     };
-    const startGrpcClient = async (): Promise<System> => {
-      const flags = await cluster.withAdmin(async (admin) => {
-        const keyspace = (await admin.listKeyspaces()).find(({ name }) => name === 'default');
-        return [`-cluster=${admin.clusterId}`, `-keyspace=${keyspace?.keyspaceId ?? 0}`];
-      });
+    const startGatewayClient = async (): Promise<System> => {
       const addresses = cluster.stores.map(({ address }) => address);
-      return { generators: [await this.#startGoGenerator('skerry-unary', addresses, flags)], serverPids };
+      return { generators: [await this.#own(startGoGenerator('skerry-gateway', addresses))], serverPids };
     };
     const startPythonClient = async (python: string, kind: string): Promise<System> => {
       const root = join(packageRoot, 'clients', 'python');
       const command = [`PYTHONPATH=${join(root, 'src')}`, python, join(root, 'tools', 'load.py')];
-      return { generators: [await this.#startGenerator('env', [...command, kind, cluster.placement])], serverPids };
+      const started = LoadGenerator.start('env', [...command, kind, cluster.placement]);
+      return { generators: [await this.#own(started)], serverPids };
     };
     const first = await startClients(1);
     const hasTransactions = first.generators.some(({ readyLine }) => readyLine.includes('transactions'));
-    return { ...first, hasTransactions, startClients, startGoClient, startGrpcClient, startPythonClient };
+    return { ...first, hasTransactions, startClients, startGoClient, startGatewayClient, startPythonClient };
   }
 
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
@@ -104,7 +111,8 @@ export class Systems implements AsyncDisposable {
     console.log('starting etcd');
     const etcd = await startEtcdTarget();
     this.#cleanups.push(() => etcd.stop());
-    const generator = await this.#startGoGenerator('etcd', [etcd.leaderAddress]);
+    // The leader is the fastest route.
+    const generator = await this.#own(startGoGenerator('etcd', [etcd.leaderAddress]));
     return { name: etcd.name, generators: [generator], serverPids: etcd.members.map(({ pid }) => pid) };
   }
 
@@ -133,16 +141,11 @@ export class Systems implements AsyncDisposable {
       });
       return member.pid ?? 0;
     });
-    return { generators: [await this.#startGoGenerator('dragonboat', addresses)], serverPids };
+    return { generators: [await this.#own(startGoGenerator('dragonboat', addresses))], serverPids };
   }
 
-  #startGoGenerator(system: string, addresses: readonly string[], flags: string[] = []): Promise<LoadGenerator> {
-    const args = [`-system=${system}`, `-addresses=${addresses.join(',')}`, ...flags];
-    return this.#startGenerator(join(goBinaries, 'load'), args);
-  }
-
-  async #startGenerator(command: string, args: readonly string[]): Promise<LoadGenerator> {
-    const generator = await LoadGenerator.start(command, args);
+  async #own(started: Promise<LoadGenerator>): Promise<LoadGenerator> {
+    const generator = await started;
     this.#cleanups.push(() => generator[Symbol.asyncDispose]());
     return generator;
   }

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Field numbers in proto/skerry/gateway/v1/gateway.proto. The two calls are encoded by hand, so that the
+// benchmark needs no code generator.
+const (
+	requestKey            = 2
+	requestValue          = 3
+	requestIdempotencyKey = 6
+)
+
+// skerryGateway calls the gateway as a program without a Skerry client would. It has no routes, and spreads
+// its callers over all stores.
+type skerryGateway []*grpc.ClientConn
+
+func connectSkerryGateway(stores []string) (skerryGateway, error) {
+	gateway := make(skerryGateway, connections)
+	for i := range gateway {
+		connection, err := grpc.NewClient(stores[i%len(stores)],
+			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithDefaultCallOptions(grpc.ForceCodec(bytesCodec{})))
+		if err != nil {
+			return nil, err
+		}
+		gateway[i] = connection
+	}
+	return gateway, nil
+}
+
+func (g skerryGateway) run(r request) (*recorder, error) {
+	if r.Operation != "get" && r.Operation != "put" && r.Operation != "put once" {
+		return nil, unknownOperation(r)
+	}
+	run, isGet := newRecorder(r), r.Operation == "get"
+	return run.runCallers(func(ctx context.Context, caller, key int) error {
+		method, message := "/skerry.gateway.v1.Gateway/Get", appendField(nil, requestKey, appendKey(nil, key))
+		if !isGet {
+			method, message = "/skerry.gateway.v1.Gateway/Put", appendField(message, requestValue, run.value)
+		}
+		if r.Operation == "put once" {
+			message = appendField(message, requestIdempotencyKey, []byte(rand.Text()))
+		}
+		var response []byte
+		if err := g[caller%len(g)].Invoke(ctx, method, &message, &response); err != nil {
+			return err
+		}
+		// The entry is the only field of a GetResponse.
+		if isGet && len(response) == 0 {
+			return errMissingKey
+		}
+		return nil
+	}), nil
+}
+
+func appendField(b []byte, number protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
+}
+
+// bytesCodec passes encoded messages through gRPC unchanged.
+type bytesCodec struct{}
+
+func (bytesCodec) Name() string { return "proto" }
+
+func (bytesCodec) Marshal(message any) ([]byte, error) { return *message.(*[]byte), nil }
+
+func (bytesCodec) Unmarshal(data []byte, message any) error {
+	*message.(*[]byte) = append([]byte(nil), data...)
+	return nil
+}
