@@ -25,6 +25,8 @@ export const deadlineMarginShare = 0.1;
 export const responseBytesMax = 3 * 1024 * 1024;
 /** A reader that accepts this much of a response has made progress. Each slice is a write to the socket. */
 export const responseSliceBytes = 64 * 1024;
+/** Memory pressure does not end a waiting transaction that holds less, because that would free too little. */
+export const sparedTransactionBytesMax = 16 * 1024;
 /** What an entry needs in a response besides its keys and its value. */
 export const entryOverheadBytes = 64;
 /** The length of each text in a status. gRPC clients by default reject trailers above 8 KiB. */

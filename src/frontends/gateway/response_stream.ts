@@ -5,7 +5,14 @@ import { SkerryError } from '../../client/errors.js';
 import { resetCall, sliceResponses } from '../../net/transport/port/http2_sessions.js';
 import type { StreamAccount } from '../shared/index.js';
 import type { GatewayCall, GatewayOptions } from './gateway_call.js';
-import { heartbeatMsMax, heartbeatMsMin, responseBytesMax, responseSliceBytes, unreadLingerMs } from './limits.js';
+import {
+  heartbeatMsMax,
+  heartbeatMsMin,
+  responseBytesMax,
+  responseSliceBytes,
+  sparedTransactionBytesMax,
+  unreadLingerMs,
+} from './limits.js';
 
 /**
  * The responses of a stream: their backpressure, their heartbeats and the memory that they hold.
@@ -64,9 +71,9 @@ export class ResponseStream {
     return this.#options.streams.waitForMemory(this.#call.signal);
   }
 
-  /** The stream counts as stalled until the request arrives, even if its heartbeats are accepted. */
+  /** A large transaction counts as stalled until the request arrives, even if its heartbeats are accepted. */
   async waitForCaller<Request>(request: Promise<Request>): Promise<Request> {
-    this.#callerWait = -++this.#callerWaits;
+    if (this.#meteredBytes > sparedTransactionBytesMax) this.#callerWait = -++this.#callerWaits;
     try {
       return await request;
     } finally {

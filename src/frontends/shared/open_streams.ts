@@ -111,7 +111,10 @@ export class OpenStreams {
   }
 
   #findStalled(): StreamState[] {
-    const stalled = [...this.#holders].filter(({ stalledChecks }) => stalledChecks >= limits.stalledChecksMax);
+    const stalled = [...this.#holders].filter(
+      ({ owner, blockedAt, stalledChecks }) =>
+        stalledChecks >= limits.stalledChecksMax && owner.blockedAt() === blockedAt,
+    );
     return stalled.sort((a, b) => b.stalledChecks - a.stalledChecks);
   }
 
@@ -120,7 +123,7 @@ export class OpenStreams {
       if (!isNeeded()) return;
       if (!this.#streams.has(stream)) continue;
       this.#remove(stream);
-      stream.owner.end('memory', memoryError('read the responses sooner, and retry'));
+      stream.owner.end('memory', memoryError('read the responses sooner, do not pause in a transaction, and retry'));
     }
   }
 

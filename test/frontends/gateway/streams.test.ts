@@ -4,7 +4,7 @@ import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime } from '../../../src/base/runtime.js';
 import { codecs } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
-import { lockValueBytesMax } from '../../../src/frontends/gateway/limits.js';
+import { lockValueBytesMax, sparedTransactionBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { stalledChecksMax } from '../../../src/frontends/shared/limits.js';
 import {
@@ -324,7 +324,7 @@ t.test('a transaction is charged for every write that it keeps', async (t) => {
   transaction.cancel();
 });
 
-t.test('under memory pressure, a transaction is ended if its caller is silent, despite heartbeats', async (t) => {
+t.test('under memory pressure, a large transaction is ended if its caller is silent, despite heartbeats', async (t) => {
   const memory = { pressureBytes: Infinity, bytesMax: Infinity };
   let checkStreams = (): void => undefined;
   const every: Runtime['every'] = (_ms, check) => {
@@ -335,12 +335,16 @@ t.test('under memory pressure, a transaction is ended if its caller is silent, d
   const caller = new Caller(t, (await gatewayFor(t, cluster, { streams })).address);
   const [silent, active] = [caller.transaction({ heartbeatMs: 100, timeoutMs: 600_000 }), caller.transaction()];
   const flush = { $case: 'flush', value: true } as const;
+  const largeValue = 'v'.repeat(sparedTransactionBytesMax);
+  const small = caller.transaction();
+  await small.attempt();
+  await small.send(flush, { mutations: [putOf('small', 'v')] });
   while ((await silent.attempt())?.$case !== 'attempt');
-  silent.call.write(TransactionRequest.create({ request: flush, mutations: [putOf('silent', 'v')] }));
+  silent.call.write(TransactionRequest.create({ request: flush, mutations: [putOf('silent', largeValue)] }));
   while ((await silent.attempt())?.$case !== 'flush');
   await active.attempt();
   const advance = async (): Promise<void> => {
-    await active.send(flush, { mutations: [putOf('active', 'v')] });
+    await active.send(flush, { mutations: [putOf('active', largeValue)] });
     checkStreams();
   };
   await advance();
@@ -352,6 +356,7 @@ t.test('under memory pressure, a transaction is ended if its caller is silent, d
   t.equal((await silent.next())?.heartbeat, true);
   await advance();
   const isEnded = t.ok(streams.heldBytes < heldBytes);
+  assertMatch(t, await small.commit(), { $case: 'committed' });
   assertMatch(t, await active.commit(), { $case: 'committed' });
   const drain = async (): Promise<void> => {
     while ((await silent.next()) !== null);

@@ -43,6 +43,16 @@ t.test('under pressure, the longest stalled streams end, and slow readers contin
   t.equal(streams.heldBytes, 180);
 });
 
+t.test('at the hard limit, a stream that has advanced since the last check does not count as stalled', async (t) => {
+  const { ended, open, check } = setUp();
+  let position: number | null = 0;
+  open('committing', 50, () => position);
+  await check(stalledChecksMax + 1);
+  position = null;
+  open('large', 1_000, () => null);
+  t.strictSame(ended, ['large: memory']);
+});
+
 t.test('at the hard limit, the newest large stream ends immediately', async (t) => {
   const { streams, ended, open } = setUp();
   const old = open('old', 450, stalled);
