@@ -69,6 +69,15 @@ export async function startLineage(log: SourceLog, upTo: number, isPartial: bool
   }
 }
 
+/** Returns the mark from which findFork() compares the log. */
+export function findCheckStart(log: SourceLog, lineage: MirrorLineage, lowestRevision = Infinity): LineageMark {
+  const last = lastMark(lineage);
+  const marks = lineage.marks.filter(({ revision }) => revision >= log.availableAfter);
+  const isFarEnough = ({ revision, bytes }: LineageMark): boolean =>
+    last.bytes - bytes >= lineageCheckBytes && revision <= lowestRevision;
+  return marks.findLast(isFarEnough) ?? marks[0] ?? last;
+}
+
 /**
  * Returns where the source's history differs from a lineage, or null if it continues it. `lowestRevision` is
  * that of the source's shards.
@@ -80,9 +89,7 @@ export async function findFork(
 ): Promise<LineageFork | null> {
   const last = lastMark(lineage);
   const marks = lineage.marks.filter(({ revision }) => revision >= log.availableAfter);
-  const isFarEnough = ({ revision, bytes }: LineageMark): boolean =>
-    last.bytes - bytes >= lineageCheckBytes && revision <= lowestRevision;
-  const start = marks.findLast(isFarEnough) ?? marks[0] ?? last;
+  const start = findCheckStart(log, lineage, lowestRevision);
   let found = start;
   for await (const { changes } of log.read(Math.max(start.revision, log.availableAfter), lineage.upTo))
     found = addChanges(found, changes);

@@ -66,6 +66,11 @@ export function forkRefusal(fork: LineageFork, name: string): MirrorRefusal {
   return new MirrorRefusal('FORKED', `${problem}: ${describeFork(fork)}; ${keepRemedy}; ${resetRemedy}`);
 }
 
+export function possibleForkRefusal(name: string): MirrorRefusal {
+  const problem = `a shard of the source went back to an older copy, so standby ${name} may have forked`;
+  return new MirrorRefusal('FORKED', `${problem}: start \`skerry mirror run\`, which compares their histories`);
+}
+
 export function droppedSourceRefusal({ peer, role }: MirrorRecord, name: string): MirrorRefusal {
   const problem = `the source of standby ${name}, ${describePeer(peer)}, was dropped`;
   const remedy = role === MirrorRole.STANDBY ? keepRemedy : 'drop the standby, whose copy is not complete';

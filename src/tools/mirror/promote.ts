@@ -6,7 +6,7 @@ import { type MirrorPeer, MirrorRecord, MirrorRole } from '../../gen/skerry/v1/m
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { promotionAttemptsMax, revisionMarginMs, switchoverRoundMs, switchoverRoundsMax } from './limits.js';
-import { findFork, hasChanges, startLineage } from './lineage.js';
+import { findCheckStart, findFork, hasChanges, startLineage } from './lineage.js';
 import {
   checkHistory,
   checkPair,
@@ -15,6 +15,7 @@ import {
   findFinalRole,
   findGap,
   forkRefusal,
+  possibleForkRefusal,
   isSameKeyspace,
   type KeyspaceIdentity,
   MirrorRefusal,
@@ -104,8 +105,14 @@ export async function rehearseSwitchover(options: StandbyOptions & SourceOptions
     const state = await inspect(client);
     await checkSwitchover(source, client, state, options.name);
     const lineage = state.record?.role === MirrorRole.STANDBY ? state.record.lineage : undefined;
-    const fork =
-      lineage === undefined ? null : await findFork(await source.openLog(), lineage, source.state.lowestRevision);
+    if (lineage === undefined) return state;
+    const log = await source.openLog();
+    const { lowestRevision } = source.state;
+    // Reading the log would raise the revision of the shard that went back, and a rehearsal stores no fork.
+    if (findCheckStart(log, lineage, lowestRevision).revision < findCheckStart(log, lineage).revision) {
+      throw possibleForkRefusal(options.name);
+    }
+    const fork = await findFork(log, lineage, lowestRevision);
     if (fork !== null) throw forkRefusal(fork, options.name);
     return state;
   } finally {

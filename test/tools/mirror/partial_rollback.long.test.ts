@@ -49,5 +49,6 @@ for (const command of ['mirror', 'switchover', 'dry run'] as const) {
       'dry run': () => rehearseSwitchover(options),
     };
     await assertRejects(t, clock.resolve<unknown>(commands[command]()), withReason('FORKED'));
+    if (command === 'dry run') await assertRejects(t, clock.resolve(switchOver(options)), withReason('FORKED'));
   });
 }
