@@ -47,7 +47,9 @@ function readCompiled(file) {
 /** Reads a compiled file for the client package, which has no dependencies. */
 function readClean(file) {
   const text = readCompiled(file);
-  if (!file.startsWith('dist/src/gen/') || !file.endsWith('.d.ts')) return text;
+  if (!file.startsWith('dist/src/gen/')) return text;
+  // The compiler indents by four spaces, and the deeply nested generated code is half of the package.
+  if (file.endsWith('.js')) return text.replace(/^(?: {4})+/gm, (indent) => indent.slice(indent.length / 2));
   // Remove the server-side declarations, which depend on the types of grpc-js.
   return text
     .replace(/^import [^;]*from '@grpc\/grpc-js';\n/m, '')
@@ -77,7 +79,7 @@ ${description}, with its adapters and nothing else.
 
 ${example.replace("'skerry'", `'${clientName}'`)}
 The package \`skerry\` has all pages, the servers, and clusters for tests. Where it is installed,
-\`npx skerry playground\` starts a cluster on this machine.
+\`npx --no skerry playground\` starts a cluster on this machine.
 
 ${whole.license}. \`${wireCopy}\` is a part of \`@bufbuild/protobuf\`: Apache-2.0 and BSD-3-Clause, as its files say.
 `;
