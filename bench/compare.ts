@@ -40,8 +40,8 @@ interface Contender extends System {
 /**
  * `npm run bench -- compare` measures durable puts and linearizable gets of Skerry, etcd and dragonboat. Each
  * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
- * and JSON values, by its Go client, and by calls of its gateway from Go. All systems run at the same time and
- * take the load in alternating rounds. It needs Go, and etcd on the PATH.
+ * and JSON values, by its Go client, and by calls of its gateway from Go. All systems run at the same time
+ * and take the load in alternating rounds. It needs Go, and etcd on the PATH.
  */
 export const run = workload('compare', specs, async (options, report) => {
   const { keys, value: valueBytes } = options;
