@@ -321,8 +321,6 @@ export const scrubSlowdownFactor = 2 * scrubShardsInFlightMax;
 /** The default scrub read rate of a store, in bytes per second. It is small compared to disk throughput. */
 export const scrubBytesPerSecondDefault = 32 * 1024 * 1024;
 
-/** Added to a recovered shard's term and confVer. The lost replicas cannot have advanced this far. */
-export const recoveryTermIncrement: number = 1_000_000;
 /** Maximum concurrent queries for the surviving replicas during unsafe recovery. */
 export const surveysMax = 4;
 /** Maximum recoveries in one command. Keeps a log entry near 100 KiB. */

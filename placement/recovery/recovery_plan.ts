@@ -1,6 +1,6 @@
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
-import { recoveryTermIncrement } from '../limits.js';
+import { recoveryTermIncrement } from '../../src/base/limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import {
   epochIsNewer,

@@ -41,7 +41,7 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 import { changePageBytesMax, changeWaitMsMax, holdIdLengthMax, holdsMax } from './limits.js';
 import { positionHeadBytes } from './log_rows.js';
 import { type ChangePage, readChanges } from './read_changes.js';
-import { listStreams, resolvedRevision } from './shard_history.js';
+import { findRecoveryBound, listStreams, resolvedRevision } from './shard_history.js';
 import { pendingWrites } from '../transactions/visibility.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -55,7 +55,7 @@ export interface HistoryRequest extends KeySpan {
   readonly version: number;
 }
 
-export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion'> {
+export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion' | 'lineage'> {
   readonly replicas: Replicas;
   readonly access: StoreAccess;
   readonly audit: Pick<AuditRecords, 'roleChanged' | 'roleChangeRejected'>;
@@ -390,6 +390,11 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       mirror: op.request.$case === 'read' ? undefined : (machine.state.mirror ?? undefined),
       ...page,
     };
+    if (op.request.$case === 'status') {
+      result.restoredAtMs = this.#options.lineage.lastRestoreAtMs;
+      result.recoveredUpTo =
+        history === null ? 0 : findRecoveryBound(history, getEpoch(machine.shard), result.mirror?.record);
+    }
     call.complete(ResultKind.history, encodeGenerated(HistoryResult, result));
   }
 }

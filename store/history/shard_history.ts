@@ -1,5 +1,6 @@
 import { assert } from '../../src/base/assert.js';
-import { historyStepMs, holdTtlMsMax } from '../../src/base/limits.js';
+import { historyStepMs, holdTtlMsMax, recoveryTermIncrement } from '../../src/base/limits.js';
+import { isStandby } from '../../src/model/mirror_state.js';
 import type { RowRange } from '../../src/storage/keys.js';
 import {
   type HistoryCommand,
@@ -7,6 +8,8 @@ import {
   type LogStream,
   ShardHistory,
 } from '../../src/gen/skerry/v1/history.js';
+import type { Epoch } from '../../src/gen/skerry/v1/meta.js';
+import type { MirrorRecord } from '../../src/gen/skerry/v1/mirror.js';
 import type { LockTable } from '../transactions/lock_table.js';
 import { holdsMax, inheritedStreamsMax, revisionMarksMax } from './limits.js';
 
@@ -118,6 +121,28 @@ export function dropChanges(history: ShardHistory, upTo: number): ShardHistory {
   return { ...history, logFrom, inherited: history.inherited.filter((stream) => stream.upTo > logFrom) };
 }
 
+/** Returns the history of a log that starts again at a revision. */
+export function restartLog(history: ShardHistory, revision: number): ShardHistory {
+  return dropChanges({ ...history, ownAfter: revision }, revision);
+}
+
+/**
+ * Returns a revision up to which an unsafe recovery may have lost changes, or 0. It can be too high.
+ *
+ * A recovery raises the confVer far, and restarts the log. Retention never moves `ownAfter`, so that still
+ * dates the recovery later. A merge keeps neither value of its source. The merged log then begins later than
+ * both its own stream and the retention explain, until the retention has passed the recovery.
+ */
+export function findRecoveryBound(
+  { logFrom, ownAfter, agedUpTo }: ShardHistory,
+  { confVer }: Epoch,
+  record: MirrorRecord | undefined,
+): number {
+  // A standby also drops its log whenever it is copied.
+  if (!isStandby(record) && logFrom > Math.max(ownAfter, agedUpTo, record?.promotedAt ?? 0)) return logFrom;
+  return confVer > recoveryTermIncrement ? ownAfter : 0;
+}
+
 /** Returns the history of the new shard of a split. Call it before the locks are divided. */
 export function splitHistory(history: ShardHistory | null, parent: ShardProgress): ShardHistory | null {
   if (history === null) return null;
@@ -134,7 +159,7 @@ export function mergeHistories(target: MergedShard, source: MergedShard): ShardH
   if (ours === null || theirs === null) {
     const only = ours ?? theirs;
     const revision = Math.max(target.revision, source.revision);
-    return only === null ? null : dropChanges({ ...only, ownAfter: revision }, revision);
+    return only === null ? null : restartLog(only, revision);
   }
   const streams = new Map<number, LogStream>();
   for (const stream of [...ours.inherited, ...listStreams(theirs, source)]) {

@@ -39,7 +39,7 @@ const linearizableGet = { consistency: Consistency.LINEARIZABLE };
 
 export interface KvServiceOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion'
+  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion' | 'lineage'
 > {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;

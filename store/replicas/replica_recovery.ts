@@ -16,7 +16,7 @@ import type { Replicas } from './replicas.js';
 import { ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import { dropChanges } from '../history/shard_history.js';
+import { restartLog } from '../history/shard_history.js';
 import { markDamaged } from '../mirror/shard_mirror.js';
 
 /**
@@ -186,7 +186,7 @@ export class ReplicaRecovery {
     if (state.history !== null) {
       // The lost majority may have delivered changes that this replica lacks, so all cursors must expire.
       state.clock.advancePast(Math.max(state.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
-      state.setHistory(dropChanges(state.history, state.clock.revision));
+      state.setHistory(restartLog(state.history, state.clock.revision));
     }
     state.setMirror(markDamaged(state.mirror));
     if (state.history !== null || state.mirror !== null) {

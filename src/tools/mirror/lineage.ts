@@ -24,11 +24,16 @@ import { changeBytes } from './read_ahead.js';
  *
  * The source stores nothing for this. The check needs only the grant to read, and works with any release.
  *
- * If only some shards went back, the others may have many later changes. The check therefore also reaches
- * back to the lowest revision of any shard, and must come before the caller closes a revision of the source.
+ * If only some shards went back, the others may have many later changes, so the end of the log is not enough.
+ * The stores report when a restore was last accepted. If that is after the cursor, the check begins at the
+ * oldest mark. A shard may have lost an even older change, so the lineage is partial if the digest matches.
  *
- * Known limitation: a write or a closed revision raises such a shard's revision again. If that happens first,
- * and the other shards kept more than `lineageCheckBytes` of later changes, the digest can match.
+ * Stores of release 0.3.0 and undetected copies report no restore. For them, the check reaches back to the
+ * lowest revision of any shard, and must come before the caller closes a revision of the source.
+ *
+ * Known limitation: a write or a closed revision raises such a shard's revision again. If that hides a
+ * restore that no store reports, and the other shards kept `lineageCheckBytes` of later changes, the digest
+ * can match.
  */
 
 /** The change log of a source. */
@@ -80,7 +85,7 @@ export function findCheckStart(log: SourceLog, lineage: MirrorLineage, lowestRev
 
 /**
  * Returns where the source's history differs from a lineage, or null if it continues it. `lowestRevision` is
- * that of the source's shards.
+ * the lowest one to which a shard of the source may have gone back.
  */
 export async function findFork(
   log: SourceLog,
@@ -111,9 +116,9 @@ export async function findFork(
  * stored in fields that it keeps: a standby has no other use for `consistentAt`, and a damaged copy starts
  * over.
  */
-export function markFork({ role }: MirrorRecord, lineage: MirrorLineage, fork: LineageFork): Partial<MirrorRecord> {
+export function markFork({ role, lineage }: MirrorRecord, fork: LineageFork): Partial<MirrorRecord> {
   const mark = role === MirrorRole.STANDBY ? { consistentAt: fork.upTo } : { isDamaged: true };
-  return { ...mark, lineage: { ...lineage, fork } };
+  return { ...mark, lineage: lineage && { ...lineage, fork } };
 }
 
 /** Returns the fork that markFork() has stored, if any. */

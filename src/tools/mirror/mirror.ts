@@ -13,6 +13,7 @@ import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { copySource, newCopyRecord } from './copy_source.js';
 import { heartbeatMs, heartbeatMsPerShard, idlePollMs, retryDelays, takeoverMs } from './limits.js';
+import { markFork, readFork } from './lineage.js';
 import {
   checkHistory,
   checkPair,
@@ -241,8 +242,8 @@ class Mirror {
     return state;
   }
 
-  /** Returns whether the standby must be copied again. @throws MirrorRefusal */
-  #check(state: MirrorState): boolean {
+  /** Returns a gap that needs a new copy, or a fork that has yet to be stored. @throws MirrorRefusal */
+  #check(state: MirrorState): MirrorRefusal | null {
     const { name, recopy = false } = this.#options;
     const { record } = state;
     const finalRole = findFinalRole(record, name);
@@ -254,8 +255,9 @@ class Mirror {
     checkHistory(this.#source);
     const gap = isStandby(record) ? findGap(this.#source, state, name) : null;
     // A standby that is being copied has nothing to lose. After a fork, it may have the only copy of writes.
-    if (gap !== null && (!recopy || gap.reason === 'FORKED') && record?.role === MirrorRole.STANDBY) throw gap;
-    return gap !== null;
+    if (gap === null || record?.role !== MirrorRole.STANDBY) return gap;
+    if (gap.reason === 'FORKED' ? readFork(record) !== undefined : !recopy) throw gap;
+    return gap;
   }
 
   async #runWith(claim: KeyspaceClaim): Promise<void> {
@@ -288,7 +290,14 @@ class Mirror {
   async #prepare(claim: KeyspaceClaim): Promise<void> {
     const { name } = this.#options;
     // The earlier holder may have changed the state after it was examined.
-    if (this.#check(claim.found)) {
+    const gap = this.#check(claim.found);
+    if (gap?.reason === 'FORKED' && claim.record.role === MirrorRole.STANDBY) {
+      // The source's evidence does not last, and a later `recopy` would then discard the standby.
+      const fork = markFork(claim.record, { after: 0, upTo: claim.record.cursor });
+      await claim.publish({ ...fork, isDamaged: claim.found.hasRecoveredShard });
+      throw gap;
+    }
+    if (gap !== null) {
       this.#log(`standby ${name} cannot continue from its cursor, and is copied again`);
       await claim.publish(newCopyRecord(this.#source));
     } else if (!isStandby(claim.record)) await adopt(claim, this.#source, name);

@@ -71,6 +71,12 @@ export function possibleForkRefusal(name: string): MirrorRefusal {
   return new MirrorRefusal('FORKED', `${problem}: start \`skerry mirror run\`, which compares their histories`);
 }
 
+function lostWritesRefusal(name: string): MirrorRefusal {
+  const cause = 'the source went through a shard recovery or a restore';
+  const problem = `${cause}, so standby ${name} may have the only copy of some writes, and cannot continue`;
+  return new MirrorRefusal('FORKED', `${problem}: ${keepRemedy}; ${resetRemedy}`);
+}
+
 export function droppedSourceRefusal({ peer, role }: MirrorRecord, name: string): MirrorRefusal {
   const problem = `the source of standby ${name}, ${describePeer(peer)}, was dropped`;
   const remedy = role === MirrorRole.STANDBY ? keepRemedy : 'drop the standby, whose copy is not complete';
@@ -122,11 +128,15 @@ export function findGap(
 ): MirrorRefusal | null {
   const fork = readFork(record);
   if (fork !== undefined) return forkRefusal(fork, name);
+  if (record === undefined || record.cursor === 0) return null;
+  const isExpired = record.cursor < (source.state.availableAfter ?? 0);
+  if (!hasRecoveredShard && !isExpired) return null;
+  // The lineage will not be compared, so a fork cannot be ruled out.
+  if (source.mayHaveLostWritesOf(record)) return lostWritesRefusal(name);
   if (hasRecoveredShard) {
     const problem = `standby ${name} may have lost entries in an unsafe recovery`;
     return new MirrorRefusal('STANDBY_DAMAGED', `${problem}: ${resetRemedy}`);
   }
-  if (record === undefined || record.cursor === 0 || record.cursor >= (source.state.availableAfter ?? 0)) return null;
   const problem = `standby ${name} is complete up to ${formatTime(record.completeAtMs)}`;
   return new MirrorRefusal(
     'CURSOR_EXPIRED',

@@ -104,17 +104,18 @@ export async function rehearseSwitchover(options: StandbyOptions & SourceOptions
     client = await options.cluster.connect(options.name);
     const state = await inspect(client);
     await checkSwitchover(source, client, state, options.name);
-    const lineage = state.record?.role === MirrorRole.STANDBY ? state.record.lineage : undefined;
-    if (lineage === undefined) return state;
+    const { record } = state;
+    if (record?.role !== MirrorRole.STANDBY || record.lineage === undefined) return state;
+    const { lineage } = record;
     const log = await source.openLog();
-    const { lowestRevision } = source.state;
+    const isRestored = source.wasRestoredSince(record);
+    const lowestRevision = isRestored ? 0 : source.state.lowestRevision;
+    const reachesBack = findCheckStart(log, lineage, lowestRevision).revision < findCheckStart(log, lineage).revision;
     // Reading the log would raise the revision of the shard that went back, and a rehearsal stores no fork.
-    if (findCheckStart(log, lineage, lowestRevision).revision < findCheckStart(log, lineage).revision) {
-      throw possibleForkRefusal(options.name);
-    }
+    if (reachesBack && !isRestored) throw possibleForkRefusal(options.name);
     const fork = await findFork(log, lineage, lowestRevision);
     if (fork !== null) throw forkRefusal(fork, options.name);
-    return state;
+    return isRestored ? { ...state, record: { ...record, lineage: { ...lineage, isPartial: true } } } : state;
   } finally {
     client?.close();
     source.close();
@@ -190,18 +191,15 @@ async function checkSwitchover(
 }
 
 /** A promoted keyspace takes no further changes, so its old source must not have had any since. */
-async function checkRepetition(
-  source: MirrorSource,
-  promoted: KeyspaceClient,
-  { isLossless, cursor, lineage }: MirrorRecord,
-): Promise<void> {
+async function checkRepetition(source: MirrorSource, promoted: KeyspaceClient, promotion: MirrorRecord): Promise<void> {
+  const { isLossless, cursor, lineage } = promotion;
   const log = await source.openLog();
-  const { record, revision } = source.state;
+  const { record, revision, lowestRevision } = source.state;
   const isPeer = isSameKeyspace(record?.peer, promoted);
   if (isPeer && isStandby(record)) return;
   const isHandedOver = isPeer && isLossless && record?.isHandedOver === true;
-  if (isHandedOver && !(await hasChanges(log, cursor, revision))) {
-    if (lineage === undefined || (await findFork(log, lineage)) === null) return;
+  if (isHandedOver && !source.mayHaveLostWritesOf(promotion) && !(await hasChanges(log, cursor, revision))) {
+    if (lineage === undefined || (await findFork(log, lineage, lowestRevision)) === null) return;
   }
   const other = describePeer(source.peer);
   // The two keyspaces usually have the same name.

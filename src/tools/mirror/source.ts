@@ -74,6 +74,17 @@ export class MirrorSource {
     return { availableAfter: availableAfter ?? revision, read: (after, upTo) => this.changes(after, upTo, signal) };
   }
 
+  /** Whether, as of the last refresh, a store has accepted a restore after the cursor of a standby. */
+  wasRestoredSince({ cursor, sourceTimeMs }: MirrorRecord): boolean {
+    // After a wrong time, revisions stay in the future.
+    return this.#state.restoredAtMs > Math.min(cursor / 1000, sourceTimeMs);
+  }
+
+  /** Whether a restore or an unsafe recovery may have lost writes that a standby has. */
+  mayHaveLostWritesOf(record: MirrorRecord): boolean {
+    return this.wasRestoredSince(record) || this.#state.recoveredUpTo > record.cursor;
+  }
+
   /** Closes a revision that covers every acknowledged write, and returns it. */
   async cut(signal?: AbortSignal): Promise<number> {
     const state = await this.refresh(signal);

@@ -49,7 +49,7 @@ export function listDoubts(record: MirrorRecord): string[] {
   const fork = readFork(record);
   if (fork !== undefined) doubts.push(`the keyspace has forked from its source: ${describeFork(fork)}`);
   if (classifyLineage(record) === 'unknown') {
-    const cause = 'it was mirrored by release 0.3.0 or below cluster version 7';
+    const cause = 'the source was restored, or was mirrored by release 0.3.0 or below cluster version 7';
     doubts.push(`it is unknown whether the source ever went back to an older copy, because ${cause}`);
   }
   return doubts.map((doubt) => `warning: ${doubt}`);

@@ -8,6 +8,8 @@ import type { MirrorSource } from './source.js';
 
 /** The source's count of connections when the lineage of a claim was last verified. */
 const verifiedAt = new WeakMap<KeyspaceClaim, number>();
+/** The last restore for which the whole log was compared. The cursor may take long to pass its time. */
+const comparedRestoreAtMs = new WeakMap<MirrorSource, number>();
 
 /**
  * Whether all that was read from the source since verifyLineage() belongs to the verified history. A rollback
@@ -28,17 +30,21 @@ export async function verifyLineage(claim: KeyspaceClaim, source: MirrorSource):
   for (let check = 1; check <= lineageChecksMax; check++) {
     const connections = source.client.mirror.connectionsOpened;
     const log = await source.openLog(claim.signal);
+    const { restoredAtMs } = source.state;
+    const isRestored = source.wasRestoredSince(claim.record) && comparedRestoreAtMs.get(source) !== restoredAtMs;
     // An earlier check has raised the revisions of the shards that it read.
-    lowestRevision = Math.min(lowestRevision, source.state.lowestRevision);
-    const lineage = stored ?? (await startLineage(log, cursor, true));
+    lowestRevision = isRestored ? 0 : Math.min(lowestRevision, source.state.lowestRevision);
+    let lineage = stored ?? (await startLineage(log, cursor, true));
     const fork = stored === undefined ? null : await findFork(log, stored, lowestRevision);
     if (source.client.mirror.connectionsOpened !== connections) continue;
     if (fork === null) {
-      if (stored === undefined) await claim.commit([], { lineage });
+      if (isRestored && !lineage.isPartial) lineage = { ...lineage, isPartial: true };
+      if (lineage !== stored) await claim.commit([], { lineage });
+      if (isRestored) comparedRestoreAtMs.set(source, restoredAtMs);
       verifiedAt.set(claim, connections);
       return lineage;
     }
-    await claim.commit([], markFork(claim.record, lineage, fork));
+    await claim.commit([], markFork(claim.record, fork));
     if (role === MirrorRole.STANDBY) throw forkRefusal(fork, claim.client.mirror.toPeer().name);
     throw new SkerryError('FAILED_PRECONDITION', 'the source went back to an older copy', { retryable: true });
   }

@@ -3,10 +3,12 @@ import { must } from '../../../src/base/assert.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import { requestTimeoutMs } from '../../../src/tools/mirror/limits.js';
 import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
-import { retryUntilDone } from '../../cluster/support.js';
+import { resetStandby } from '../../../src/tools/mirror/standby.js';
+import { classifyLineage } from '../../../src/tools/mirror/statements.js';
+import { eventually, retryUntilDone } from '../../cluster/support.js';
 import { assertRejects } from '../../support/assertions.js';
 import { clusterFor } from '../backup/support/backup_rig.js';
-import { logged, Pair, sets, startSites, withReason } from './support/mirror_rig.js';
+import { logged, Pair, retainMs, sets, startSites, withReason } from './support/mirror_rig.js';
 
 async function listShardIds(admin: AdminClient, keyspace: string): Promise<number[]> {
   const ids: number[] = [];
@@ -114,3 +116,71 @@ t.test('a standby that went through an unsafe recovery is not trusted', async (t
   await assertRejects(t, switchOver(pair.options()), withReason('STANDBY_DAMAGED'));
   t.equal((await forcePromotion(pair.options())).isDamaged, true, 'a forced promotion says so');
 });
+
+t.test('the standby of a standby is copied again by itself after a reset of its source', async (t) => {
+  const [first, second] = await startSites(t);
+  const upper = await Pair.create(t, [first, second]);
+  const lower = new Pair(t, second, await clusterFor(t), upper.name);
+  await upper.sync();
+  await upper.with(second, (client) => client.history.setRetention(retainMs));
+  await lower.sync();
+  await upper.with(first, (client) => client.set('a', 'v'));
+  await resetStandby(upper.options(), () => undefined);
+  await upper.sync();
+  await assertRejects(t, lower.start().ended, withReason('CURSOR_EXPIRED'));
+  const mirror = lower.start({ recopy: true });
+  await Promise.race([mirror.ended, lower.caughtUp()]);
+  t.strictSame(await lower.entries(lower.standby), ['a=v 0 0']);
+  await mirror.stop();
+});
+
+for (const isLate of [false, true]) {
+  const when = isLate ? 'even after the retention' : 'while the mirror was stopped';
+  t.test(`a new copy needs a reset after an unsafe recovery at the source, ${when}`, async (t) => {
+    const [source, standby] = [await clusterFor(t, { stores: 3 }), await clusterFor(t)];
+    const { admin } = source.saved;
+    const pair = new Pair(t, source, standby, 'recovered');
+    const setRetention = (ms: number) => pair.with(source, (client) => client.history.setRetention(ms));
+    await admin.createKeyspace(pair.name, { replicas: 3, wait: true });
+    await setRetention(retainMs);
+    const [survivor, ...dead] = source.cluster.stores;
+    await survivor?.kill();
+    await pair.with(source, (client) => client.set('lost', 'v'));
+    await pair.sync();
+    for (const store of dead) await store.kill();
+    await survivor?.start();
+    await pair.advance(120_000);
+    const deadIds = dead.map(({ id }) => id);
+    const plan = await admin.planRecovery(deadIds);
+    await admin.applyRecovery(deadIds, plan.planId, plan.confirmation, true);
+    t.strictSame(await pair.entries(source), []);
+    const expireCursor = async (): Promise<void> => {
+      const revision = await pair.with(source, (client) => client.history.closeRevision());
+      await setRetention(1_000);
+      await eventually('the log is trimmed', async () => {
+        await pair.with(source, (client) => client.set('new', 'v'));
+        await pair.advance(1_000);
+        return ((await pair.state(source)).availableAfter ?? 0) > revision ? true : null;
+      });
+      await setRetention(retainMs);
+    };
+    if (isLate) await expireCursor();
+
+    const stopAfterCopy = (text: string): void => {
+      if (text.startsWith('following')) void mirror.stop();
+    };
+    const mirror = pair.start({ recopy: true, log: stopAfterCopy });
+    const refused = { message: /shard recovery.*skerry mirror reset/, ...withReason('FORKED') };
+    await assertRejects(t, mirror.ended, refused);
+    t.strictSame(await pair.entries(standby), ['lost=v 0 0']);
+    t.equal(classifyLineage((await pair.state()).record), 'forked');
+
+    await resetStandby(pair.options(), () => undefined);
+    await pair.sync();
+    await expireCursor();
+    const next = pair.start({ recopy: true });
+    await Promise.race([next.ended, pair.caughtUp()]);
+    t.strictSame(await pair.entries(standby), ['new=v 0 0'], 'an earlier recovery does not prevent a new copy');
+    await next.stop();
+  });
+}

@@ -1,54 +1,179 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
+import type { Machine } from '../../../src/testing/machines/machine.js';
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 import { lineageCheckBytes } from '../../../src/tools/mirror/limits.js';
 import { runMirror } from '../../../src/tools/mirror/mirror.js';
 import { rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';
+import { resetStandby } from '../../../src/tools/mirror/standby.js';
+import { classifyDataLoss, classifyLineage } from '../../../src/tools/mirror/statements.js';
 import { assertRejects } from '../../support/assertions.js';
-import { withReason } from './support/mirror_rig.js';
+import { type Tamper, withReason } from './support/mirror_rig.js';
 import { ModelSite } from './support/model_sites.js';
 
-for (const command of ['mirror', 'switchover', 'dry run'] as const) {
-  t.test(`a ${command} finds the rollback of one shard behind many later changes of another`, async (t) => {
-    const clock = new VirtualClock();
-    const [source, standby] = [await ModelSite.start(clock, 1, 2), await ModelSite.start(clock, 2)];
-    t.teardown(() => [source, standby].forEach((site) => site.stop()));
-    const options = standby.options(source);
-    const findSourceClusterId = (): Promise<number> => Promise.resolve(source.cluster.admin.clusterId);
-    const mirrorFor = (ms: number): Promise<void> => {
-      const stopping = new AbortController();
-      standby.runtime.after(ms, () => stopping.abort());
-      return runMirror({ ...options, findSourceClusterId, signal: stopping.signal });
-    };
-    const write = async (key: string, value: Buffer | string): Promise<void> => {
-      await clock.resolve(source.with((client) => client.set(key, value)));
-      await clock.advance(200);
-    };
-    const [first, second] = await clock.resolve(source.with((client) => client.listShards()));
-    t.not(first?.leaderStoreId, second?.leaderStoreId, 'each store has one shard');
-    const machine = must(source.machines.stores[must(first, 'a shard').leaderStoreId - 1], 'a store');
+const forked = withReason('FORKED');
+const laterChanges = 8;
 
-    const mirror = mirrorFor(5_000);
-    await clock.advance(1_000);
-    const snapshot = machine.copyStorage();
-    await write('a-lost', 'v');
-    for (let at = 0; at < 8; at++) await write(`z${at}`, Buffer.alloc(lineageCheckBytes));
-    await clock.resolve(mirror);
+/** Starts a source with two stores that have one shard each. The keys below `m` can be rolled back. */
+async function startRig(t: Test) {
+  const clock = new VirtualClock();
+  const [source, standby] = [await ModelSite.start(clock, 1, 2), await ModelSite.start(clock, 2)];
+  t.teardown(() => [source, standby].forEach((site) => site.stop()));
+  const [first, second] = await clock.resolve(source.with((client) => client.listShards()));
+  t.not(first?.leaderStoreId, second?.leaderStoreId, 'each store has one shard');
+  const store = must(source.machines.stores[must(first, 'a shard').leaderStoreId - 1], 'a store');
+  const findSourceClusterId = (): Promise<number> => Promise.resolve(source.cluster.admin.clusterId);
+  const mirrorFor = (ms: number, tamper?: Tamper, recopy = false): Promise<void> => {
+    const stopping = new AbortController();
+    standby.runtime.after(ms, () => stopping.abort());
+    const options = standby.options(source, undefined, tamper);
+    return runMirror({ ...options, recopy, findSourceClusterId, signal: stopping.signal });
+  };
+  const write = async (key: string, value: Buffer | string = 'v'): Promise<void> => {
+    await clock.resolve(source.with((client) => client.set(key, value)));
+    await clock.advance(200);
+  };
+  const writeLaterChanges = async (): Promise<void> => {
+    for (let at = 0; at < laterChanges; at++) await write(`z${at}`, Buffer.alloc(lineageCheckBytes));
+  };
+  const restart = async (machine: Machine, whileDown = (): void => undefined): Promise<void> => {
     machine.kill();
-    machine.restoreStorage(snapshot);
-    machine.acceptRestore = 'monday';
+    whileDown();
     await clock.advance(15_000);
     machine.boot();
     await clock.resolve(machine.booted());
-    const isPresent = (site: ModelSite): Promise<boolean> => clock.resolve(site.with((one) => one.exists('a-lost')));
-    t.strictSame([await isPresent(source), await isPresent(standby)], [false, true]);
-
-    const commands = {
-      mirror: () => mirrorFor(10_000),
-      switchover: () => switchOver(options),
-      'dry run': () => rehearseSwitchover(options),
+  };
+  /** Returns the rollback to the current state. */
+  const takeSnapshot = (): (() => Promise<void>) => {
+    const snapshot = store.copyStorage();
+    return async () => {
+      await restart(store, () => {
+        store.restoreStorage(snapshot);
+        store.acceptRestore = 'monday';
+      });
+      const isPresent = (site: ModelSite): Promise<boolean> => clock.resolve(site.with((one) => one.exists('a-lost')));
+      t.strictSame([await isPresent(source), await isPresent(standby)], [false, true]);
     };
-    await assertRejects(t, clock.resolve<unknown>(commands[command]()), withReason('FORKED'));
-    if (command === 'dry run') await assertRejects(t, clock.resolve(switchOver(options)), withReason('FORKED'));
-  });
+  };
+  /** Mirrors a write and many later changes of the other shard, and returns the rollback that loses it. */
+  const mirrorWrites = async (): Promise<() => Promise<void>> => {
+    const mirror = mirrorFor(5_000);
+    await clock.advance(1_000);
+    const rollBack = takeSnapshot();
+    await write('a-lost');
+    await writeLaterChanges();
+    await clock.resolve(mirror);
+    return rollBack;
+  };
+  const lineage = async (): Promise<string | null> => classifyLineage((await clock.resolve(standby.state())).record);
+  const steps = { mirrorFor, write, writeLaterChanges, restart, takeSnapshot, mirrorWrites, lineage };
+  return { clock, source, standby, store, options: standby.options(source), ...steps };
 }
+
+/** Makes the source look like one whose stores are of release 0.3.0. */
+const hideEvidence: Tamper = ({ mirror }) => {
+  const inspect = mirror.inspect.bind(mirror);
+  mirror.inspect = async (...args) => ({ ...(await inspect(...args)), restoredAtMs: 0 });
+};
+
+const situations = ['of old stores', 'after a write and a restart'] as const;
+for (const situation of situations) {
+  for (const command of ['mirror', 'switchover', 'dry run'] as const) {
+    t.test(`a ${command} finds the rollback of one shard ${situation}`, async (t) => {
+      const { clock, source, standby, store, mirrorFor, mirrorWrites, write, restart } = await startRig(t);
+      const rollBack = await mirrorWrites();
+      await rollBack();
+      const tamper = situation === 'of old stores' ? hideEvidence : undefined;
+      if (situation === 'after a write and a restart') {
+        await write('a-new');
+        await restart(store);
+      }
+      const options = standby.options(source, undefined, tamper);
+      const commands = {
+        mirror: () => mirrorFor(10_000, tamper),
+        switchover: () => switchOver(options),
+        'dry run': () => rehearseSwitchover(options),
+      };
+      await assertRejects(t, clock.resolve<unknown>(commands[command]()), forked);
+      if (command === 'dry run') await assertRejects(t, clock.resolve(switchOver(options)), forked);
+    });
+  }
+}
+
+t.test('a rollback is found after the shards have moved to a store that was not restored', async (t) => {
+  const { clock, source, store, mirrorFor, mirrorWrites, write } = await startRig(t);
+  const rollBack = await mirrorWrites();
+  await rollBack();
+  await write('a-new');
+  const storeId = source.machines.stores.indexOf(store) + 1;
+  await clock.resolve(source.cluster.admin.drainStore(storeId));
+  const listShards = () => clock.resolve(source.with((client) => client.listShards()));
+  for (let round = 0; round < 600 && (await listShards())[0]?.leaderStoreId === storeId; round++)
+    await clock.advance(1_000);
+  t.not((await listShards())[0]?.leaderStoreId, storeId);
+  await assertRejects(t, clock.resolve(mirrorFor(10_000)), forked);
+});
+
+t.test('a restore that loses a write from before the copy leaves the lineage unknown until a reset', async (t) => {
+  const { clock, options, mirrorFor, takeSnapshot, write, writeLaterChanges, lineage } = await startRig(t);
+  const rollBack = takeSnapshot();
+  await write('a-lost');
+  await writeLaterChanges();
+  await clock.resolve(mirrorFor(3_000));
+  await rollBack();
+  t.equal(classifyLineage((await clock.resolve(rehearseSwitchover(options))).record), 'unknown');
+  await clock.resolve(mirrorFor(3_000));
+  t.equal(await lineage(), 'unknown');
+  await clock.resolve(resetStandby(options, () => undefined));
+  await clock.resolve(mirrorFor(3_000));
+  t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
+});
+
+t.test('a failback finds the rollback of one shard of the promoted keyspace', async (t) => {
+  const { clock, source, standby, options, mirrorFor, mirrorWrites, write } = await startRig(t);
+  await clock.resolve(mirrorFor(2_000));
+  await clock.resolve(switchOver(options));
+  await clock.resolve(switchOver(source.options(standby)));
+  const rollBack = await mirrorWrites();
+  await rollBack();
+  await write('a-new');
+  await assertRejects(t, clock.resolve(switchOver(options)), forked);
+});
+
+t.test('a repeated switchover does not make a standby of a source whose shard went back', async (t) => {
+  const { clock, source, standby, options, mirrorWrites } = await startRig(t);
+  const rollBack = await mirrorWrites();
+  const killBeforeReversal: Tamper = ({ mirror }) => {
+    const command = mirror.command.bind(mirror);
+    mirror.command = (change, ...rest) =>
+      change.record?.role === MirrorRole.STANDBY ? Promise.reject(new Error('killed')) : command(change, ...rest);
+  };
+  await assertRejects(t, clock.resolve(switchOver(standby.options(source, undefined, killBeforeReversal))), /killed/);
+  await rollBack();
+  await assertRejects(t, clock.resolve(switchOver(options)), forked);
+});
+
+t.test('a restored source is not copied again by itself once the cursor has expired', async (t) => {
+  const { clock, source, mirrorFor, mirrorWrites, write, lineage } = await startRig(t);
+  const rollBack = await mirrorWrites();
+  await rollBack();
+  await clock.resolve(source.with((client) => client.history.setRetention(1_000)));
+  await write('z-new');
+  await clock.advance(10_000);
+  await assertRejects(t, clock.resolve(mirrorFor(10_000, undefined, true)), forked);
+  t.equal(await lineage(), 'forked');
+});
+
+t.test('restarts of the source are no fork, and only the end of its log is read', async (t) => {
+  const { clock, source, mirrorFor, mirrorWrites, writeLaterChanges, restart, lineage } = await startRig(t);
+  await mirrorWrites();
+  const mirror = mirrorFor(60_000);
+  for (let round = 0; round < 3; round++) await writeLaterChanges();
+  await clock.resolve(mirror, 600_000);
+  for (const store of source.machines.stores) await restart(store);
+  await clock.resolve(mirrorFor(5_000));
+  t.equal(await lineage(), 'verified');
+  const sent = source.machines.running().reduce((sum, { store }) => sum + store.kv.history.changesSent, 0);
+  t.ok(sent > 0 && sent < laterChanges, `${sent} changes`);
+});

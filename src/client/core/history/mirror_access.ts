@@ -39,6 +39,9 @@ export interface MirrorState {
   readonly revision: number;
   /** It is below a revision that was closed only if a shard has gone back to an older copy. */
   readonly lowestRevision: number;
+  /** The highest values of these fields of HistoryResult, or 0. */
+  readonly restoredAtMs: number;
+  readonly recoveredUpTo: number;
   /** How far the revision of any shard is ahead of its time. */
   readonly revisionLeadMs: number;
   readonly shards: number;
@@ -187,6 +190,8 @@ function combine(results: readonly HistoryResult[]): MirrorState {
     timeMs: lowest(({ timeMs }) => timeMs),
     revision: highest(results.map(({ revision }) => revision)),
     lowestRevision: lowest(({ revision }) => revision),
+    restoredAtMs: highest(results.map(({ restoredAtMs = 0 }) => restoredAtMs)),
+    recoveredUpTo: highest(results.map(({ recoveredUpTo = 0 }) => recoveredUpTo)),
     revisionLeadMs: highest(results.map(({ revision, timeMs }) => revision / 1000 - timeMs)),
     shards: results.length,
     retainMs: lowest(({ retainMs }) => retainMs),

@@ -110,6 +110,11 @@ export class LineageTracker {
     return this.#options.acceptRestore !== undefined;
   }
 
+  /** When this server or a peer last accepted a restore, or 0. A peer may have passed on its old replicas. */
+  get lastRestoreAtMs(): number {
+    return Math.max(this.#own.restoredAtMs, this.peers.restoredAtMs);
+  }
+
   present(): Lineage {
     const { runs, restoredAtMs } = this.#own;
     const { sequence } = this;

@@ -25,6 +25,13 @@ export class Witness {
     }
   }
 
+  /** When any of the servers last accepted a restore, or 0. */
+  get restoredAtMs(): number {
+    let latestMs = 0;
+    for (const { lineage } of this.#records.values()) latestMs = Math.max(latestMs, lineage.restoredAtMs);
+    return latestMs;
+  }
+
   /** Returns a copy of the record of a server. */
   recall(hostId: number): Lineage | undefined {
     const record = this.#records.get(hostId);

@@ -86,6 +86,13 @@ export interface HistoryResult {
   more: boolean;
   /** The mirroring state, if the shard has one. It is left out of the answer to ReadChanges. */
   mirror?: ShardMirror | undefined;
+  /**
+   * Only `status` returns the next two fields, and stores of release 0.3.0 omit them.
+   * When this store or one of its peers last accepted a restore, in milliseconds since the Unix epoch, or 0.
+   */
+  restoredAtMs?: number | undefined;
+  /** An unsafe recovery may have lost changes of the shard up to this revision. 0 if none is known. */
+  recoveredUpTo?: number | undefined;
 }
 
 /** ChangeRecord is one change. Without `row` and `end_key`, it deletes the key. */
@@ -616,6 +623,8 @@ function createBaseHistoryResult(): HistoryResult {
     position: new Uint8Array(0),
     more: false,
     mirror: undefined,
+    restoredAtMs: undefined,
+    recoveredUpTo: undefined,
   };
 }
 
@@ -656,6 +665,12 @@ export const HistoryResult: MessageFns<HistoryResult> = {
     }
     if (message.mirror !== undefined) {
       ShardMirror.encode(message.mirror, writer.uint32(98).fork()).join();
+    }
+    if (message.restoredAtMs !== undefined) {
+      writer.uint32(104).uint64(message.restoredAtMs);
+    }
+    if (message.recoveredUpTo !== undefined) {
+      writer.uint32(112).uint64(message.recoveredUpTo);
     }
     return writer;
   },
@@ -769,6 +784,22 @@ export const HistoryResult: MessageFns<HistoryResult> = {
             message.mirror = ShardMirror.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.restoredAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.recoveredUpTo = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -799,6 +830,8 @@ export const HistoryResult: MessageFns<HistoryResult> = {
     message.more = object.more ?? false;
     message.mirror =
       object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
+    message.restoredAtMs = object.restoredAtMs ?? undefined;
+    message.recoveredUpTo = object.recoveredUpTo ?? undefined;
     return message;
   },
 };

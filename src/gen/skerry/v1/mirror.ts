@@ -98,7 +98,7 @@ export interface MirrorLineage {
   upTo: number;
   /** Oldest first. The source has no change between the last mark and up_to. */
   marks: LineageMark[];
-  /** The standby followed its source without a lineage for some time, so an earlier fork cannot be ruled out. */
+  /** An earlier fork cannot be ruled out: the standby had no lineage for some time, or the source was restored. */
   isPartial: boolean;
   /** Set once the source was found to have another history. */
   fork?: LineageFork | undefined;

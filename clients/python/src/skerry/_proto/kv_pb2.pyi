@@ -510,7 +510,7 @@ class HistoryOp(_message.Message):
     def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., status: _Optional[bool] = ..., close: _Optional[int] = ..., read: _Optional[_Union[ReadChanges, _Mapping]] = ..., set_retention: _Optional[int] = ..., hold: _Optional[_Union[TakeHold, _Mapping]] = ..., release: _Optional[str] = ..., mirror: _Optional[_Union[MirrorCommand, _Mapping]] = ...) -> None: ...
 
 class HistoryResult(_message.Message):
-    __slots__ = ("shard_id", "end_key", "revision", "time_ms", "log_from", "retain_ms", "holds", "changes", "resolved", "position", "more", "mirror")
+    __slots__ = ("shard_id", "end_key", "revision", "time_ms", "log_from", "retain_ms", "holds", "changes", "resolved", "position", "more", "mirror", "restored_at_ms", "recovered_up_to")
     SHARD_ID_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -523,6 +523,8 @@ class HistoryResult(_message.Message):
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    RECOVERED_UP_TO_FIELD_NUMBER: _ClassVar[int]
     shard_id: int
     end_key: bytes
     revision: int
@@ -535,7 +537,9 @@ class HistoryResult(_message.Message):
     position: bytes
     more: bool
     mirror: ShardMirror
-    def __init__(self, shard_id: _Optional[int] = ..., end_key: _Optional[bytes] = ..., revision: _Optional[int] = ..., time_ms: _Optional[int] = ..., log_from: _Optional[int] = ..., retain_ms: _Optional[int] = ..., holds: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[ChangeRecord, _Mapping]]] = ..., resolved: _Optional[int] = ..., position: _Optional[bytes] = ..., more: _Optional[bool] = ..., mirror: _Optional[_Union[ShardMirror, _Mapping]] = ...) -> None: ...
+    restored_at_ms: int
+    recovered_up_to: int
+    def __init__(self, shard_id: _Optional[int] = ..., end_key: _Optional[bytes] = ..., revision: _Optional[int] = ..., time_ms: _Optional[int] = ..., log_from: _Optional[int] = ..., retain_ms: _Optional[int] = ..., holds: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[ChangeRecord, _Mapping]]] = ..., resolved: _Optional[int] = ..., position: _Optional[bytes] = ..., more: _Optional[bool] = ..., mirror: _Optional[_Union[ShardMirror, _Mapping]] = ..., restored_at_ms: _Optional[int] = ..., recovered_up_to: _Optional[int] = ...) -> None: ...
 
 class InvalidArgument(_message.Message):
     __slots__ = ("field", "reason")
