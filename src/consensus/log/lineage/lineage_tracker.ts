@@ -66,7 +66,8 @@ export class LineageTracker {
     if (acceptRestore !== '' && acceptRestore !== own.restoreName) {
       logger.warn({ acceptRestore }, 'accepting this data directory even if it is an old copy');
       own.restoreName = acceptRestore;
-      own.restoredAtMs = Math.max(own.restoredAtMs + 1, startedAtMs);
+      // An empty directory is no copy, and mirrors would distrust their standbys after a dated restore.
+      if (log.syncedSequence > 0 || own.runs.length > 0) own.restoredAtMs = Math.max(own.restoredAtMs + 1, startedAtMs);
       own.refusal = '';
     }
     // Otherwise a supervisor could restart the copy until it reaches only servers that know no better.
