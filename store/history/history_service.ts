@@ -390,7 +390,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       mirror: op.request.$case === 'read' ? undefined : (machine.state.mirror ?? undefined),
       ...page,
     };
-    if (op.request.$case === 'status') {
+    if (op.request.$case === 'status' || op.request.$case === 'mirror') {
       result.restoredAtMs = this.#options.lineage.lastRestoreAtMs;
       result.recoveredUpTo =
         history === null ? 0 : findRecoveryBound(history, getEpoch(machine.shard), result.mirror?.record);

@@ -134,7 +134,7 @@ export function findGap(
   // The lineage will not be compared, so a fork cannot be ruled out.
   if (source.mayHaveLostWritesOf(record)) return lostWritesRefusal(name);
   if (hasRecoveredShard) {
-    const problem = `standby ${name} may have lost entries in an unsafe recovery`;
+    const problem = `standby ${name} may have lost entries in an unsafe recovery or a restore`;
     return new MirrorRefusal('STANDBY_DAMAGED', `${problem}: ${resetRemedy}`);
   }
   const problem = `standby ${name} is complete up to ${formatTime(record.completeAtMs)}`;

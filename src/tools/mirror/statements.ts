@@ -45,7 +45,9 @@ export function describeLoss({ peer, completeAtMs }: MirrorRecord): string {
 
 /** The reasons why a standby may differ from its source even before the time up to which it is complete. */
 export function listDoubts(record: MirrorRecord): string[] {
-  const doubts = record.isDamaged ? ['earlier entries may be missing too, because of an unsafe recovery'] : [];
+  const doubts = record.isDamaged
+    ? ['earlier entries may be missing too, because of an unsafe recovery or a restore']
+    : [];
   const fork = readFork(record);
   if (fork !== undefined) doubts.push(`the keyspace has forked from its source: ${describeFork(fork)}`);
   if (classifyLineage(record) === 'unknown') {
@@ -64,6 +66,6 @@ export function listStatusNotes({ record, isUniform, hasRecoveredShard }: Mirror
   if (!isUniform && !hasRecoveredShard)
     notes.push('some shards have another role: if a command was interrupted, repeat it');
   if (isStandby(record) && hasRecoveredShard)
-    notes.push('the standby may have lost entries in an unsafe recovery: run `skerry mirror reset`');
+    notes.push('the standby may have lost entries in an unsafe recovery or a restore: run `skerry mirror reset`');
   return notes;
 }

@@ -1,11 +1,14 @@
+import { predatesRestore } from '../../../src/model/mirror_state.js';
 import { diskFull, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
 import { decodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
 import type { RevisionBounds } from '../../clock/revision_bounds.js';
 import { busyRetryAfterMs, engineBacklogBytesMax, writeBytesMax } from '../../limits.js';
+import { mirrorError } from '../../mirror/shard_mirror.js';
 import type { Replicas } from '../../replicas/replicas.js';
 import { addsData } from '../../shard/adds_data.js';
+import type { ShardStateMachine } from '../../shard/shard_state_machine.js';
 import { ShardWrite } from '../../shard/shard_write.js';
 import type { StoreParts } from '../../store_parts.js';
 import type { Reservations } from '../../transactions/reservations.js';
@@ -14,7 +17,7 @@ import type { KvWrites } from '../kv_writes.js';
 import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
-export interface WriteParts extends Pick<StoreParts, 'clusterVersion'> {
+export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'lineage'> {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly revisionBounds: RevisionBounds;
@@ -36,6 +39,7 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
       checkWrite(machine.shard, machine.shardKeys, write, revisionBounds) ??
       checkVersion(write, clusterVersion.current) ??
       checkTime(clock, machine, write) ??
+      checkRestore(parts, machine, write) ??
       checkSpace(parts, machine.shardId, write),
     cost: (write) => (isUnthrottledStep(write) ? write.mutations.length : Math.max(1, write.mutations.length)),
     bypassesRateLimit: isUnthrottledStep,
@@ -50,6 +54,14 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
 /** Of a transaction's steps, only a prepare is throttled. Delaying later ones would keep its keys locked. */
 function isUnthrottledStep({ step }: ShardWrite): boolean {
   return step !== null && step.content.$case !== 'prepare';
+}
+
+/** A mirror that has outlived a restore would store a new record, which hides that the shard went back. */
+function checkRestore({ lineage }: WriteParts, machine: ShardStateMachine, { command }: ShardWrite): TypedError | null {
+  if (command.mirror === undefined) return null;
+  const { mirror } = machine.state;
+  const isRestored = mirror !== null && predatesRestore(mirror, lineage.lastRestoreAtMs, machine.nextTimeMs());
+  return isRestored ? mirrorError('fenced', mirror) : null;
 }
 
 function checkSpace({ replicas, isDiskFull }: WriteParts, shardId: number, write: ShardWrite): TypedError | null {

@@ -5,7 +5,7 @@ import type { Machine } from '../../../src/testing/machines/machine.js';
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 import { lineageCheckBytes } from '../../../src/tools/mirror/limits.js';
 import { runMirror } from '../../../src/tools/mirror/mirror.js';
-import { rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';
+import { forcePromotion, rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';
 import { resetStandby } from '../../../src/tools/mirror/standby.js';
 import { classifyDataLoss, classifyLineage } from '../../../src/tools/mirror/statements.js';
 import { assertRejects } from '../../support/assertions.js';
@@ -13,16 +13,18 @@ import { type Tamper, withReason } from './support/mirror_rig.js';
 import { ModelSite } from './support/model_sites.js';
 
 const forked = withReason('FORKED');
+const damaged = withReason('STANDBY_DAMAGED');
 const laterChanges = 8;
 
-/** Starts a source with two stores that have one shard each. The keys below `m` can be rolled back. */
-async function startRig(t: Test) {
+/** One site has two stores with one shard each. Its keys below `m` can be rolled back. */
+async function startRig(t: Test, restored: 'source' | 'standby' = 'source') {
   const clock = new VirtualClock();
-  const [source, standby] = [await ModelSite.start(clock, 1, 2), await ModelSite.start(clock, 2)];
-  t.teardown(() => [source, standby].forEach((site) => site.stop()));
-  const [first, second] = await clock.resolve(source.with((client) => client.listShards()));
+  const [site, other] = [await ModelSite.start(clock, 1, 2), await ModelSite.start(clock, 2)];
+  const [source, standby] = restored === 'source' ? [site, other] : [other, site];
+  t.teardown(() => [source, standby].forEach((one) => one.stop()));
+  const [first, second] = await clock.resolve(site.with((client) => client.listShards()));
   t.not(first?.leaderStoreId, second?.leaderStoreId, 'each store has one shard');
-  const store = must(source.machines.stores[must(first, 'a shard').leaderStoreId - 1], 'a store');
+  const store = must(site.machines.stores[must(first, 'a shard').leaderStoreId - 1], 'a store');
   const findSourceClusterId = (): Promise<number> => Promise.resolve(source.cluster.admin.clusterId);
   const mirrorFor = (ms: number, tamper?: Tamper, recopy = false): Promise<void> => {
     const stopping = new AbortController();
@@ -52,8 +54,8 @@ async function startRig(t: Test) {
         store.restoreStorage(snapshot);
         store.acceptRestore = 'monday';
       });
-      const isPresent = (site: ModelSite): Promise<boolean> => clock.resolve(site.with((one) => one.exists('a-lost')));
-      t.strictSame([await isPresent(source), await isPresent(standby)], [false, true]);
+      const isPresent = (at: ModelSite): Promise<boolean> => clock.resolve(at.with((one) => one.exists('a-lost')));
+      t.strictSame([await isPresent(site), await isPresent(other)], [false, true]);
     };
   };
   /** Mirrors a write and many later changes of the other shard, and returns the rollback that loses it. */
@@ -177,3 +179,59 @@ t.test('restarts of the source are no fork, and only the end of its log is read'
   const sent = source.machines.running().reduce((sum, { store }) => sum + store.kv.history.changesSent, 0);
   t.ok(sent > 0 && sent < laterChanges, `${sent} changes`);
 });
+
+t.test('a standby whose shard went back is damaged until it is copied again', async (t) => {
+  const { clock, standby, store, options, mirrorFor, mirrorWrites, restart } = await startRig(t, 'standby');
+  const rollBack = await mirrorWrites();
+  await rollBack();
+  t.equal((await clock.resolve(standby.state())).hasRecoveredShard, true, 'the status says so');
+  await assertRejects(t, clock.resolve(mirrorFor(10_000)), damaged);
+  await assertRejects(t, clock.resolve(rehearseSwitchover(options)), damaged);
+  await assertRejects(t, clock.resolve(switchOver(options)), damaged);
+  await clock.resolve(mirrorFor(10_000, undefined, true));
+  await restart(store);
+  t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
+  t.equal(await clock.resolve(standby.with((client) => client.exists('a-lost'))), true);
+});
+
+t.test('a mirror that outlives the restore of its standby does not hide it', async (t) => {
+  const { clock, options, mirrorFor, takeSnapshot, write } = await startRig(t, 'standby');
+  const ended = assertRejects(t, mirrorFor(120_000), damaged);
+  await clock.advance(3_000);
+  const rollBack = takeSnapshot();
+  await write('a-lost');
+  await clock.advance(1_000);
+  await rollBack();
+  for (const key of ['a-new', 'z-new']) await write(key);
+  await clock.resolve(ended, 600_000);
+  t.equal((await clock.resolve(forcePromotion(options))).isDamaged, true, 'a forced promotion says so');
+});
+
+t.test('a shard that went back to before its keyspace became a standby is damaged too', async (t) => {
+  const { clock, source, standby, options, mirrorFor, takeSnapshot, write } = await startRig(t, 'standby');
+  await clock.resolve(mirrorFor(2_000));
+  await clock.resolve(switchOver(options));
+  const rollBack = takeSnapshot();
+  await clock.resolve(switchOver(source.options(standby)));
+  await write('a-lost');
+  await clock.resolve(mirrorFor(3_000));
+  await rollBack();
+  await assertRejects(t, clock.resolve(switchOver(options)), damaged);
+});
+
+for (const site of ['source', 'standby'] as const) {
+  t.test(`an empty store of the ${site} that still has the setting of a restore is no restore`, async (t) => {
+    const rig = await startRig(t, site);
+    const { clock, store, options, mirrorWrites, restart } = rig;
+    await mirrorWrites();
+    const { machines, cluster } = rig[site];
+    await clock.resolve(cluster.admin.drainStore(machines.stores.indexOf(store) + 1));
+    await clock.advance(120_000);
+    await restart(store, () => {
+      store.loseDisk();
+      store.acceptRestore = 'monday';
+    });
+    t.equal(store.lineage?.lastRestoreAtMs, 0);
+    t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
+  });
+}

@@ -5,6 +5,8 @@ import {
   compareRecords,
   fencedReason,
   incompleteReason,
+  isStandby,
+  predatesRestore,
   readOnlyReason,
 } from '../../../model/mirror_state.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
@@ -32,7 +34,7 @@ export interface MirrorState {
   readonly claimAgeMs: number;
   /** False while a change of the role has reached only some shards. */
   readonly isUniform: boolean;
-  /** True if unsafe recovery has replaced a shard since the mirror last wrote to it. */
+  /** True if a shard may have lost writes of the mirror in an unsafe recovery or a restore. */
   readonly hasRecoveredShard: boolean;
   /** The lowest time and the highest revision of the shards. */
   readonly timeMs: number;
@@ -99,7 +101,8 @@ export class MirrorAccess {
   }
 
   async inspect(options: OperationOptions, span?: KeySpan): Promise<MirrorState> {
-    return combine(await this.#callShards({ $case: 'status', value: false }, options, span));
+    const results = await this.#callShards({ $case: 'status', value: false }, options, span);
+    return combine(results, this.#binding.core.runtime.wallMs());
   }
 
   /** Resolves when every change up to the revision has been applied, and all later ones are above it. */
@@ -110,7 +113,8 @@ export class MirrorAccess {
   /** Applies a command to every shard of a span. It needs the admin grant on the keyspace. */
   async command(command: Partial<MirrorCommand>, options: OperationOptions, span?: KeySpan): Promise<MirrorState> {
     const value = { claim: undefined, record: undefined, release: false, ...command };
-    const state = combine(await this.#callShards({ $case: 'mirror', value }, options, span));
+    const results = await this.#callShards({ $case: 'mirror', value }, options, span);
+    const state = combine(results, this.#binding.core.runtime.wallMs());
     if (compareClaims(state.claim, value.claim) === 0) return state;
     const message = 'another mirror or a promotion has taken over the keyspace';
     throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: fencedReason } });
@@ -169,7 +173,7 @@ export function isMirrorRejection(error: unknown): boolean {
   return hasReason(error, readOnlyReason) || hasReason(error, incompleteReason);
 }
 
-function combine(results: readonly HistoryResult[]): MirrorState {
+function combine(results: readonly HistoryResult[], wallMs: number): MirrorState {
   const mirrors = results.flatMap(({ mirror }) => mirror ?? []);
   const claim = mirrors.toSorted((a, b) => compareClaims(a.claim, b.claim)).at(-1)?.claim;
   const newest = results.toSorted((a, b) => compareRecords(a.mirror?.record, b.mirror?.record)).at(-1);
@@ -179,6 +183,11 @@ function combine(results: readonly HistoryResult[]): MirrorState {
   const logStarts = results.flatMap(({ logFrom }) => logFrom ?? []);
   // A mirror sets its cursor only after every shard has a record, so a shard without one was recreated.
   const hasCursor = (record?.cursor ?? 0) > 0;
+  const isDamaged = ({ mirror, restoredAtMs = 0, timeMs }: HistoryResult): boolean =>
+    mirror?.record === undefined ||
+    mirror.record.isDamaged ||
+    // The time of a restored shard is behind until its leader has verified its clock.
+    (isStandby(record) && predatesRestore(mirror, restoredAtMs, Math.max(timeMs, wallMs)));
   return {
     claim,
     record,
@@ -186,7 +195,7 @@ function combine(results: readonly HistoryResult[]): MirrorState {
     // A time repair can leave a renewal in the future, which must not look recent forever.
     claimAgeMs: lowest(({ timeMs, mirror }) => Math.abs(timeMs - (mirror?.claimedAtMs ?? 0))),
     isUniform: results.every(({ mirror }) => mirror?.record?.role === record?.role),
-    hasRecoveredShard: hasCursor && results.some(({ mirror }) => mirror?.record?.isDamaged ?? true),
+    hasRecoveredShard: hasCursor && results.some(isDamaged),
     timeMs: lowest(({ timeMs }) => timeMs),
     revision: highest(results.map(({ revision }) => revision)),
     lowestRevision: lowest(({ revision }) => revision),

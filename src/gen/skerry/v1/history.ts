@@ -87,7 +87,7 @@ export interface HistoryResult {
   /** The mirroring state, if the shard has one. It is left out of the answer to ReadChanges. */
   mirror?: ShardMirror | undefined;
   /**
-   * Only `status` returns the next two fields, and stores of release 0.3.0 omit them.
+   * Only `status` and `mirror` return the next two fields, and stores of release 0.3.0 omit them.
    * When this store or one of its peers last accepted a restore, in milliseconds since the Unix epoch, or 0.
    */
   restoredAtMs?: number | undefined;

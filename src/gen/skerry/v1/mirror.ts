@@ -84,7 +84,7 @@ export interface MirrorRecord {
   promotedAt: number;
   /** After a promotion: the source was frozen first, and its log was applied to its end. */
   isLossless: boolean;
-  /** Unsafe recovery may have lost some of the mirror's writes. */
+  /** An unsafe recovery or a restore may have lost some of the mirror's writes. */
   isDamaged: boolean;
   /** While frozen: the standby has every change, and may have been promoted. */
   isHandedOver: boolean;
