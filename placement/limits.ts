@@ -5,8 +5,8 @@ import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
 
 /** Maximum shards in one addShards or updateShards command. Keeps a log entry near 100 KiB. */
 export const shardsPerCommandMax: number = 512;
-/** Maximum shards that one command removes from a dropped keyspace, which takes about 20 ms. */
-export const shardsPerDropMax: number = 512;
+/** Maximum shards that one command removes from a dropped keyspace, which takes about 10 ms. */
+export const shardsPerDropMax: number = 256;
 /** Maximum ids of dropped shards that a member remembers (8 MiB), and maximum batches of them. */
 export const droppedShardsRememberedMax: number = 2 ** 20;
 export const droppedBatchesRememberedMax = 4_096;
@@ -71,8 +71,8 @@ export const leaderStallMs = 2 * monitorTickMs;
 export const idsPerSegment: number = 2 ** 16;
 /** Above this many changed allowances, a store is sent all of them. */
 export const changedAllowancesMax = 1_024;
-/** A scrape returns to the event loop after each such number of characters. */
-export const scrapeSliceLength: number = 256 * 1024;
+/** A scrape may return to the event loop after each such number of series. */
+export const scrapeSliceSeriesMax = 256;
 
 /** Maximum uncommitted proposals of a member. Above this limit, callers get ServerIsBusy. */
 export const proposalsInFlightMax = 4_096;
@@ -353,6 +353,8 @@ export const recoveryCallTimeoutMs = 15_000;
 export const survivorLogBytesMax = 4 * 1024 * 1024;
 /** How many stores a member asks at a time whether it was replaced. The next check asks the next ones. */
 export const generationCheckStoresMax = 64;
+/** How many of their connections are opened in one iteration of the event loop. */
+export const generationDialsPerTurnMax = 8;
 /** The interval and the timeout of that check, in milliseconds. */
 export const generationCheckMs = 2_000;
 /** How long a store's response counts. A check that waits for an unreachable store delays the next one. */

@@ -34,6 +34,7 @@ export class PacedWork {
   readonly #runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>;
   readonly #ready = new Set<Steps>();
   #left = workPerTurnMax;
+  #leftMs = sliceMsMax;
   /** True while computations run, and while they wait for the next iteration of the event loop. */
   #isBusy = false;
 
@@ -54,25 +55,28 @@ export class PacedWork {
 
   #continue(): void {
     this.#isBusy = true;
-    const untilMs = this.#runtime.nowMs() + sliceMsMax;
+    const untilMs = this.#runtime.nowMs() + this.#leftMs;
     for (const steps of this.#ready) {
       if (this.#runSlice(steps, untilMs)) this.#ready.delete(steps);
       if (this.#left > 0) continue;
       if (this.#ready.delete(steps)) this.#ready.add(steps);
       this.#runtime.nextTurn(() => {
-        this.#left = workPerTurnMax;
+        [this.#left, this.#leftMs] = [workPerTurnMax, sliceMsMax];
         this.#continue();
       });
       return;
     }
+    // Many short computations may start in one iteration, so they share the rest of the slice.
+    this.#leftMs = untilMs - this.#runtime.nowMs();
     this.#isBusy = false;
   }
 
   #runSlice(steps: Steps, untilMs: number): boolean {
     while (this.#left > 0) {
       const next = steps.next();
+      if (this.#runtime.nowMs() >= untilMs) this.#left = 0;
       if (next.done === true) return true;
-      this.#left = this.#runtime.nowMs() < untilMs ? this.#left - next.value : 0;
+      this.#left -= next.value;
     }
     return false;
   }

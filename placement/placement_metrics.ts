@@ -1,4 +1,4 @@
-import { Registry } from 'prom-client';
+import type { Registry } from 'prom-client';
 import type { BackupReport } from '../src/model/backup_report.js';
 import type { RequestCounts } from '../src/gen/skerry/v1/activity.js';
 import type { KeyspaceLimitsStatus } from '../src/gen/skerry/v1/admin.js';
@@ -6,39 +6,14 @@ import { type AddMetric, type LabelledValues, type Meter, createMeter } from '..
 import { MirrorRole } from '../src/gen/skerry/v1/mirror.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
-import { scrapeSliceLength } from './limits.js';
+import { PacedRegistry } from './paced_registry.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
 import { isFrozen, listMirrors, type NamedMirror } from './view/mirror_reports.js';
 import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
-/** Formats the metrics one at a time, because each may have a series for every keyspace. */
-class PacedRegistry extends Registry {
-  readonly #member: PlacementMember;
-
-  constructor(member: PlacementMember) {
-    super();
-    this.#member = member;
-  }
-
-  override async metrics(): Promise<string> {
-    this.#member.leading?.monitor.refresh();
-    const parts: string[] = [];
-    let length = 0;
-    for (const { name } of this.getMetricsAsArray()) {
-      const text = await this.getSingleMetricAsString(name);
-      parts.push(text);
-      length += text.length;
-      if (length < scrapeSliceLength) continue;
-      length = 0;
-      await new Promise<void>((resolve) => this.#member.options.runtime.nextTurn(resolve));
-    }
-    return `${parts.join('\n\n')}\n`;
-  }
-}
-
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
-  const registry = new PacedRegistry(member);
+  const registry = new PacedRegistry(member.options.runtime, () => member.leading?.monitor.refresh());
   const { counter, gauge } = createMeter(registry, 'skerry_placement');
   gauge('is_leader', '1 while this member leads.', () => (member.leading === null ? 0 : 1));
   gauge('term', 'Raft term of the placement group.', () => member.term);

@@ -1,3 +1,4 @@
+import { setFlagsFromString } from 'node:v8';
 import { exitCodes } from '../src/base/config/exit_codes.js';
 import { runServer } from '../src/server/run_server.js';
 import { tcpNetwork } from '../src/server/tcp_network.js';
@@ -5,8 +6,17 @@ import { MemberDirectoryError } from './group/member_directory.js';
 import { placementConfigSchema } from './placement_config.js';
 import { PlacementServer } from './placement_server.js';
 
+/**
+ * The reports of hundreds of stores wait in buffers outside the heap. By default, V8 marks the whole heap for
+ * every 64 MiB of them, and does a part of that in each allocation of HTTP/2, which stalls a large leader.
+ * This flag counts the buffers towards the usual limit instead. V8 prints an error for a flag that it does
+ * not know, so the flag is limited to the V8 of Node.js 24.
+ */
+const v8Flags = process.versions.v8.startsWith('13.6.') ? ['--external-memory-accounted-in-global-limit'] : [];
+
 /** The `skerry-placement` command. */
 export function main(argv: readonly string[]): Promise<void> {
+  for (const flag of v8Flags) setFlagsFromString(flag);
   return runServer(
     {
       name: 'skerry-placement',

@@ -55,7 +55,7 @@ function* buildHeatMap(
   measure: KeyMeasure,
 ): Steps<Pick<KeyMap, 'columnsAtS' | 'rows' | 'hottest'>> {
   const { state } = view;
-  const findLoad = activity.measureShards();
+  const findLoad = yield* activity.measureShards();
   const shardsPerRow = Math.ceil(state.shards.countShards(keyspaceId) / keyRowsShownMax);
   const starts: Buffer[] = [];
   const rows: Pick<KeyListRow, 'shards' | 'hottestShardId'>[] = [];

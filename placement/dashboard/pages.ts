@@ -36,7 +36,7 @@ import { type PageContext, type PageQuery, parseIdParameter, selectSamples } fro
 type ViewPage = Exclude<Page, 'data'>;
 
 /** The pages that visit many shards, and are therefore built in steps. */
-type SteppedPage = 'store' | 'keys';
+type SteppedPage = 'store' | 'shard' | 'keys';
 
 /** The handlers of the other pages. They only read the leader's state and view. */
 const pages: {
@@ -48,7 +48,6 @@ const pages: {
   keyspace: buildKeyspaceDetail,
   hot: buildHotKeys,
   slow: buildSlowList,
-  shard: buildShardDetail,
   moves: buildMovesPage,
   events: buildEventList,
   backups: buildBackupList,
@@ -58,6 +57,7 @@ const pages: {
 /** @throws TypedFailure */
 export function* buildPage(context: PageContext, page: string, query: PageQuery): Steps<PageResponses[ViewPage]> {
   if (page === 'store') return yield* buildStoreDetail(context, query);
+  if (page === 'shard') return yield* buildShardDetail(context, query);
   if (page === 'keys') return yield* buildKeyMap(context.work.monitor, query);
   if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
   return pages[page as keyof typeof pages](context, query);
@@ -176,7 +176,7 @@ function* buildStoreDetail({ member, work }: PageContext, query: PageQuery): Ste
 /** Lists the busiest shards of a store. Among equally busy ones, the largest come first. */
 function* listHostedShards({ view, monitor }: PageContext['work'], storeId: number): Steps<HostedShard[]> {
   const { shards, keyspaces } = view.state;
-  const findLoad = monitor.activity.measureShards();
+  const findLoad = yield* monitor.activity.measureShards();
   const ranked: { readonly shard: ShardRecord; readonly busy: number; readonly size: number }[] = [];
   const keepFirst = (): void =>
     void ranked
@@ -213,7 +213,8 @@ function listPendingChanges({ view }: PageContext['work'], decisions: readonly D
   }));
 }
 
-function buildShardDetail({ member, work }: PageContext, query: PageQuery): ShardDetail {
+function* buildShardDetail({ member, work }: PageContext, query: PageQuery): Steps<ShardDetail> {
+  const findLoad = yield* work.monitor.activity.measureShards();
   const shard = member.state.shards.find(parseIdParameter(query, 'shard'));
   const { shardId } = shard;
   const { view, planner } = work;
@@ -221,7 +222,7 @@ function buildShardDetail({ member, work }: PageContext, query: PageQuery): Shar
   const { table } = planner;
   const history = [...table.history(), ...table.running()].filter(({ plan }) => lockedShards(plan).includes(shardId));
   return {
-    shard: buildShardRow(view, work.monitor.activity.measureShards(), shard),
+    shard: buildShardRow(view, findLoad, shard),
     keyspace: member.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     isHash: shard.partitioning === Partitioning.HASH,
     replicas: shard.replicas.map(({ replicaId, storeId, role }) => ({

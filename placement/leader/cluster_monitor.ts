@@ -1,7 +1,6 @@
-import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import { loadSampleMs, monitorTickMs, workPerTurnMax } from '../limits.js';
-import { PacedWork, type Steps } from '../paced_work.js';
+import type { Steps } from '../paced_work.js';
 import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -9,9 +8,11 @@ import { LoadHistory } from '../view/load_history.js';
 import { RecentActivity } from '../view/recent_activity.js';
 import { SlowRequests } from '../view/slow_requests.js';
 import { DrainWatch } from './drain_watch.js';
+import type { LeaderTasks } from './leader_tasks.js';
 
 export interface ClusterMonitorOptions {
-  readonly runtime: Runtime;
+  readonly wallMs: () => number;
+  readonly tasks: LeaderTasks;
   readonly view: ClusterView;
   /** Sets the time of the view. */
   readonly readClock: () => void;
@@ -32,24 +33,19 @@ export class ClusterMonitor {
   readonly history: LoadHistory;
   readonly drains: DrainWatch;
   readonly #options: ClusterMonitorOptions;
-  readonly #paced: PacedWork;
-  readonly #timers: readonly TimerHandle[];
   #isRecounting = false;
-  #isClosed = false;
 
   constructor(options: ClusterMonitorOptions) {
-    const { runtime, view, save } = options;
+    const { tasks, view } = options;
     this.#options = options;
-    this.#paced = new PacedWork(runtime);
     this.view = view;
     this.activity = new RecentActivity(view);
     this.slowRequests = new SlowRequests(view, this.activity);
     this.history = new LoadHistory(view, this.activity);
     this.drains = new DrainWatch(view);
-    this.#timers = [
-      runtime.every(monitorTickMs, () => this.#tick()),
-      runtime.every(loadSampleMs, () => this.history.sample(runtime.wallMs()).forEach(save)),
-    ];
+    tasks.every(monitorTickMs, () => this.#tick());
+    tasks.everyInSteps(monitorTickMs, () => this.history.keys.advance());
+    tasks.everyInSteps(loadSampleMs, () => this.#sample());
   }
 
   frame(storeId: number, { activity, store }: StoreSessionRequest): void {
@@ -81,26 +77,22 @@ export class ClusterMonitor {
     // Each store that connects to a new leader would restart the recount.
     if (this.view.isHealthKnown() || census.isComplete || this.#isRecounting || !this.view.isWarmedUp()) return;
     this.#isRecounting = true;
-    this.#paced.start(this.#recount());
-  }
-
-  close(): void {
-    this.#isClosed = true;
-    for (const timer of this.#timers) timer.cancel();
+    this.#options.tasks.start(this.#recount());
   }
 
   #tick(): void {
     this.#options.readClock();
     this.drains.tick();
-    this.history.keys.advance();
     this.refresh();
   }
 
+  *#sample(): Steps {
+    const { wallMs, save } = this.#options;
+    for (const command of yield* this.history.sample(wallMs())) save(command);
+  }
+
   *#recount(): Steps {
-    for (const work of this.view.census.recount()) {
-      yield work;
-      if (this.#isClosed) return;
-    }
+    yield* this.view.census.recount();
     this.#isRecounting = false;
     this.#options.counted();
   }

@@ -1,5 +1,5 @@
 import type { Logger } from '../../src/base/logger.js';
-import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
+import type { Runtime } from '../../src/base/runtime.js';
 import type { Schedule } from '../../src/gen/skerry/v1/admin.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -30,6 +30,7 @@ import { planGrowth } from './growth.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceDrops } from './keyspace_drops.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
+import { LeaderTasks } from './leader_tasks.js';
 import { LogQueue } from './log_queue.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
 import type { LeaderTable } from '../view/leader_table.js';
@@ -40,7 +41,7 @@ import type { Operator } from '../operators/operator.js';
 import { type Clocks, fromRecord } from '../operators/operator_record.js';
 import { OperatorJournal } from '../operators/operator_journal.js';
 import { highestId } from '../operators/step.js';
-import { PacedWork, type Steps } from '../paced_work.js';
+import type { Steps } from '../paced_work.js';
 import type { PlanningSettings } from '../planning/planning_settings.js';
 import { Planner } from '../planning/planner.js';
 import type { Proposer } from '../group/proposer.js';
@@ -123,7 +124,7 @@ export class LeaderWork {
   readonly #slowStoreWatch: SlowStoreWatch;
   readonly #journal: OperatorJournal;
   readonly #scrubResults: LogQueue<ScrubResult>;
-  readonly #timers: TimerHandle[] = [];
+  readonly #tasks: LeaderTasks;
   #closed = false;
 
   constructor(options: LeaderWorkOptions) {
@@ -134,7 +135,9 @@ export class LeaderWork {
     this.settings = new ClusterSettings(state, wallMs, settings);
     const save = (command: PlacementCommand): void => this.#background(command);
     const readClock = (): void => this.#readClock();
-    this.monitor = new ClusterMonitor({ runtime, view: this.view, readClock, save, counted: options.notifyWaiters });
+    const tasks = (this.#tasks = new LeaderTasks(runtime));
+    const counted = options.notifyWaiters;
+    this.monitor = new ClusterMonitor({ wallMs, tasks, view: this.view, readClock, save, counted });
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
@@ -206,20 +209,17 @@ export class LeaderWork {
     );
     this.#applySettings();
     this.#resumeOperators();
-    this.#timers.push(
-      runtime.every(settings.patrolIntervalMs, () => this.#tick()),
-      runtime.every(slowCheckMs, () => this.#checkSlowStores()),
-      runtime.every(settings.scheduleIntervalMs, () => this.#schedule()),
-      runtime.every(allowanceIntervalMs, () => this.#updateAllowances()),
-    );
-    new PacedWork(runtime).start(this.#forgetDeletedLeaders());
+    tasks.every(settings.patrolIntervalMs, () => this.#tick());
+    tasks.every(slowCheckMs, () => this.#checkSlowStores());
+    tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.scheduleInSteps(() => this.#beginPlanning()));
+    tasks.every(allowanceIntervalMs, () => this.#updateAllowances());
+    tasks.start(this.#forgetDeletedLeaders());
   }
 
   /** The mirror of the previous leader reported new shard leaders, but not deleted shards. */
   *#forgetDeletedLeaders(): Steps {
     const { view } = this;
     for (const shardId of view.leaders.shardIds()) {
-      if (this.#closed) return;
       // A shard that has reported since may be on its way into the state.
       if (view.state.shards.get(shardId) === undefined && view.status(shardId) === undefined)
         view.leaders.forget(shardId);
@@ -386,10 +386,9 @@ export class LeaderWork {
 
   close(leaderAddress: string): void {
     this.#closed = true;
-    for (const timer of this.#timers) timer.cancel();
+    this.#tasks.close();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.close();
     this.#slowStoreWatch.close();
-    this.monitor.close();
     this.sessions.endAll(leaderAddress);
   }
 
@@ -402,16 +401,17 @@ export class LeaderWork {
   }
 
   /** Returns a function that tells when the planner has had its time. Its setup visits every store. */
-  #startTimeLimit(): () => boolean {
+  #beginPlanning(): () => boolean {
     const { runtime } = this.#options;
+    this.#readClock();
     const untilMs = runtime.nowMs() + 2 * sliceMsMax;
     return () => runtime.nowMs() >= untilMs;
   }
 
   #tick(): void {
-    this.#readClock();
+    const isTimeUp = this.#beginPlanning();
     this.view.expireHeldLoads();
-    this.planner.tick(this.#startTimeLimit());
+    this.planner.tick(isTimeUp);
     this.#keyspaces.tick();
     for (const keyspaceId of this.#drops.takeStalled(this.view.state, this.view.nowMs))
       this.#background({ kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax });
@@ -441,11 +441,6 @@ export class LeaderWork {
     this.#readClock();
     this.view.areEvictionsPaused = this.settings.isPaused('evictions');
     this.#slowStoreWatch.check();
-  }
-
-  #schedule(): void {
-    this.#readClock();
-    this.planner.schedule(this.#startTimeLimit());
   }
 
   #leaderChanged(shardId: number): void {

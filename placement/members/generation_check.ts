@@ -8,6 +8,7 @@ import {
   generationCheckMs,
   generationCheckStoresMax,
   generationConfirmedMs,
+  generationDialsPerTurnMax,
 } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
@@ -133,7 +134,11 @@ export class GenerationCheck {
     const from = this.#cursor < silent.length ? this.#cursor : 0;
     this.#cursor = from + generationCheckStoresMax;
     const chosen = [...silent.slice(from), ...silent.slice(0, from)].slice(0, generationCheckStoresMax);
-    return chosen.map(async ({ storeId, address }) => {
+    return chosen.map(async ({ storeId, address }, at) => {
+      for (let before = generationDialsPerTurnMax; before <= at; before += generationDialsPerTurnMax) {
+        await new Promise<void>((resolve) => runtime.nextTurn(resolve));
+        if (this.#isClosed) return false;
+      }
       const method = PlacementRecoveryService.describeStore;
       const reply = await callOnce(dialStore(address), method, { withCatalog: false }, generationCheckMs);
       if (reply?.store?.clusterId !== state().clusterId) return false;

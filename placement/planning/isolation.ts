@@ -29,12 +29,15 @@ export function distinctValues(stores: readonly StoreRecord[], label: string): n
 
 /** Returns the size of the largest group of stores that have the same value of a label. */
 export function largestShare(stores: readonly StoreRecord[], label: string): number {
-  const counts = new Map<string, number>();
-  for (const store of stores) {
-    const value = store.labels.find((l) => l.key === label)?.value ?? '';
-    counts.set(value, (counts.get(value) ?? 0) + 1);
+  // This runs for the few voters of every shard, where a Map costs more than comparing all pairs.
+  const values = stores.map((store) => store.labels.find((l) => l.key === label)?.value ?? '');
+  let largest = 0;
+  for (const value of values) {
+    let count = 0;
+    for (const other of values) if (other === value) count++;
+    largest = Math.max(largest, count);
   }
-  return Math.max(0, ...counts.values());
+  return largest;
 }
 
 /** Whether none of the other stores is on the same host. */

@@ -5,7 +5,8 @@ import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
 import { BlockedShards } from './blocked_shards.js';
 import { type CheckResult, checkWork } from './checkers/check_result.js';
-import { checksPerTickMax, patrolPerTickMax, retriesPerTickMax } from '../limits.js';
+import { checksPerTickMax, patrolPerTickMax, retriesPerTickMax, workPerTurnMax } from '../limits.js';
+import { finish, type Steps } from '../paced_work.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { type ControllerOptions, OperatorController } from '../operators/controller.js';
@@ -155,17 +156,28 @@ export class Planner {
     }
   }
 
-  /** Runs one round of the schedulers. */
-  schedule(isTimeUp = (): boolean => false): void {
-    this.#cursors.isTimeUp = isTimeUp;
-    if (!this.#options.view.isWarmedUp()) return;
-    this.#run(repairSchedulers);
-    if (this.#options.balanceBlocker() === null) this.#run(this.#balanceSchedulers);
+  /** Runs one round of the schedulers without a pause. */
+  schedule(): void {
+    finish(this.scheduleInSteps(() => () => false));
   }
 
-  #run(schedulers: readonly Scheduler[]): void {
+  /** Runs one round. `beginSlice` returns a function that tells when the round should pause. */
+  *scheduleInSteps(beginSlice: () => () => boolean): Steps {
+    const { view, balanceBlocker } = this.#options;
+    this.#cursors.isTimeUp = beginSlice();
+    yield* this.#run(repairSchedulers, beginSlice, () => view.isWarmedUp());
+    yield* this.#run(this.#balanceSchedulers, beginSlice, () => view.isWarmedUp() && balanceBlocker() === null);
+  }
+
+  *#run(schedulers: readonly Scheduler[], beginSlice: () => () => boolean, mayRun: () => boolean): Steps {
     let context: PlanningContext | null = null;
     for (const scheduler of schedulers) {
+      if (this.#cursors.isTimeUp()) {
+        yield workPerTurnMax;
+        this.#cursors.isTimeUp = beginSlice();
+        context = null;
+      }
+      if (context === null && !mayRun()) return;
       this.#cursors.refill();
       const plans: readonly OperatorPlan[] = scheduler((context ??= this.context()));
       if (!plans.every((plan) => this.controller.admit(plan).ok)) return;

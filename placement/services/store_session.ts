@@ -94,6 +94,9 @@ export class StoreSessionCall {
         this.#end(null);
         return;
       }
+      // Decoding a large frame can take a whole slice.
+      if (isLarge(frame)) yield 0;
+      if (this.#hasEnded) return;
       this.#take(frame);
       this.#setBacklog(this.#waiting.length > 0);
       yield countWork(frame);

@@ -1,5 +1,5 @@
 import { keyBandsMax, keyColumnsMax, workPerTurnMax } from '../limits.js';
-import { advance, type Steps } from '../paced_work.js';
+import type { Steps } from '../paced_work.js';
 import type { ClusterView } from './cluster_view.js';
 import type { ShardLoad } from './recent_activity.js';
 
@@ -27,17 +27,24 @@ export class KeyColumns {
   #building: Steps | null = null;
 
   /** Begins a column, unless the previous one is still being built. */
-  add(view: ClusterView, measureShards: () => FindLoad, atWallMs: number): void {
-    this.#building ??= this.#build(view, measureShards(), atWallMs);
-    this.advance();
+  add(view: ClusterView, measuring: Steps<FindLoad>, atWallMs: number): void {
+    this.#building ??= this.#build(view, measuring, atWallMs);
   }
 
   /** Continues the column by one slice. A large cluster gets fewer columns, at the same cost per second. */
-  advance(): void {
-    if (this.#building !== null && advance(this.#building, workPerTurnMax)) this.#building = null;
+  *advance(): Steps {
+    for (let left = workPerTurnMax; left > 0 && this.#building !== null;) {
+      const next = this.#building.next();
+      if (next.done === true) this.#building = null;
+      else {
+        left -= next.value;
+        yield next.value;
+      }
+    }
   }
 
-  *#build(view: ClusterView, findLoad: FindLoad, atWallMs: number): Steps {
+  *#build(view: ClusterView, measuring: Steps<FindLoad>, atWallMs: number): Steps {
+    const findLoad = yield* measuring;
     const { state } = view;
     const shardsPerBand = Math.max(1, Math.ceil(state.shards.size / keyBandsMax));
     const before = this.all.at(-1)?.keyspaces;

@@ -1,12 +1,16 @@
 import { z } from 'zod';
 import { addDelays } from '../../src/model/delay_buckets.js';
 import { samplesPerColumn } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
 import type { PlacementCommand } from '../state/commands.js';
 import type { ClusterView } from './cluster_view.js';
 import { KeyColumns } from './key_columns.js';
 import { type LoadPoint, LoadSeries } from './load_series.js';
 import type { RecentActivity, StoreSummary } from './recent_activity.js';
+
+/** The cost of one store's sample, in visits to a shard. */
+const workPerStore = 32;
 
 const savedSchema = z.record(z.string(), z.array(z.number().nullable()));
 
@@ -30,7 +34,7 @@ export class LoadHistory {
   }
 
   /** Takes a sample, and returns the commands that save the history. Call it every loadSampleMs. */
-  sample(atWallMs: number): PlacementCommand[] {
+  *sample(atWallMs: number): Steps<PlacementCommand[]> {
     const view = this.#view;
     const points: LoadPoint[] = [];
     for (const { storeId, state } of view.state.stores.all()) {
@@ -41,9 +45,13 @@ export class LoadHistory {
       this.stores.set(storeId, series);
       series.add(point, atWallMs);
       if (point !== null) points.push(point);
+      yield workPerStore;
     }
     this.cluster.add({ ...sumPoints(points), ...countShards(view) }, atWallMs);
-    if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, () => this.#activity.measureShards(), atWallMs);
+    if (this.#taken++ % samplesPerColumn === 0) {
+      this.keys.add(view, this.#activity.measureShards(), atWallMs);
+      yield* this.keys.advance();
+    }
     return this.cluster.takeUnsaved().map(([range, samples]) => setRecord(`load/${range}`, samples));
   }
 }

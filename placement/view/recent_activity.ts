@@ -3,7 +3,10 @@ import { addCounts, zeroCounts } from '../../src/model/request_counts.js';
 import type { RequestCounts, ScopedCounts, StoreActivity } from '../../src/gen/skerry/v1/activity.js';
 import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
 import { activityWindowMs } from '../limits.js';
+import { finish, type Steps } from '../paced_work.js';
 import type { ClusterView } from './cluster_view.js';
+
+type Scope = 'keyspaces' | 'shards' | 'keys';
 
 /** One report of a store. */
 interface Interval {
@@ -112,18 +115,24 @@ export class RecentActivity {
   }
 
   /** Combines the counts of all stores, or of one. Stores report only their hottest shards and keys. */
-  combine(scope: 'keyspaces' | 'shards' | 'keys', onlyStoreId = 0): ScopedLoad[] {
+  combine(scope: Scope, onlyStoreId = 0): ScopedLoad[] {
+    return finish(this.#combine(scope, onlyStoreId === 0 ? [...this.#intervals.keys()] : [onlyStoreId]));
+  }
+
+  *#combine(scope: Scope, storeIds: readonly number[]): Steps<ScopedLoad[]> {
     const combined = new Map<string, ScopedLoad>();
-    for (const storeId of onlyStoreId === 0 ? this.#intervals.keys() : [onlyStoreId]) {
+    for (const storeId of storeIds) {
       const intervals = this.#window(storeId);
       const seconds = sumSeconds(intervals);
-      for (const { keyspaceId, shardId, key, counts } of intervals.flatMap(({ activity }) => activity[scope])) {
+      const listed = intervals.flatMap(({ activity }) => activity[scope]);
+      for (const { keyspaceId, shardId, key, counts } of listed) {
         // A key keeps its identity when its shard is split.
         const name = `${keyspaceId}/${scope === 'keys' ? Buffer.from(key).toString('latin1') : shardId}`;
         const perSecond = combined.get(name)?.perSecond ?? zeroCounts();
         addCounts(perSecond, counts, 1 / seconds);
         combined.set(name, { keyspaceId, shardId, key, perSecond });
       }
+      yield listed.length;
     }
     const { keyspaces } = this.#view.state;
     return [...combined.values()].filter(({ keyspaceId }) => keyspaces.get(keyspaceId) !== undefined);
@@ -134,10 +143,12 @@ export class RecentActivity {
    * scheduling, which outlasts the requests and includes rejected ones. It only serves for the shards that
    * are not among the hottest of their store, and is limited to the load that those leave unexplained.
    */
-  measureShards(): (shardId: number) => ShardLoad {
+  *measureShards(): Steps<(shardId: number) => ShardLoad> {
     const view = this.#view;
-    const hottest = new Map(this.combine('shards').map(({ shardId, perSecond }) => [shardId, perSecond]));
-    const unexplained = new Map([...this.#intervals.keys()].map((storeId) => [storeId, this.#findUnlisted(storeId)]));
+    const storeIds = [...this.#intervals.keys()];
+    const listed = yield* this.#combine('shards', storeIds);
+    const hottest = new Map(listed.map(({ shardId, perSecond }) => [shardId, perSecond]));
+    const unexplained = new Map(storeIds.map((storeId) => [storeId, this.#findUnlisted(storeId)]));
     return (shardId) => {
       const { reads = 0, writes = 0 } = hottest.get(shardId) ?? {};
       const { readsPerS = 0, writesPerS = 0 } = view.status(shardId) ?? {};

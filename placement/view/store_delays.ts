@@ -130,6 +130,8 @@ export class StoreDelays {
   findOutliers(storeIds: readonly number[], nowMs: number, scale: number): Map<number, Outlier> {
     const outliers = new Map<number, Outlier>();
     for (const { cause, floorMs, subject } of timedCauses) {
+      // Usually no store is above the floor, and nothing needs to be compared.
+      if (!storeIds.some((storeId) => this.#lastUnexplainedMs(storeId, cause) >= scale * floorMs)) continue;
       const measured = storeIds.map((storeId) => ({ storeId, intervals: this.#latest(storeId, cause, nowMs) }));
       const typical = measured
         .filter(({ intervals }) => intervals.length > 0)
@@ -144,8 +146,8 @@ export class StoreDelays {
         outliers.set(storeId, { cause, evidence });
       }
     }
-    const isLate = (one: Interval): boolean => one.isLate;
-    if (!storeIds.some((storeId) => this.#since(storeId, nowMs - linkWindowMs).some(isLate))) return outliers;
+    const isLate = (one: Interval): boolean => one.isLate && one.atMs > nowMs - linkWindowMs;
+    if (!storeIds.some((storeId) => this.#intervals.get(storeId)?.some(isLate) === true)) return outliers;
     const links = rankLinks(this.#sumLinks(storeIds, nowMs));
     for (const storeId of links.lateEnds) {
       const outlier = outliers.has(storeId) ? null : this.#judgeLinks(storeId, links, nowMs, scale);
@@ -203,6 +205,11 @@ export class StoreDelays {
     const overlaps = (pause: Interval): boolean =>
       pause.atMs > atMs - durationMs && pause.atMs - pause.durationMs < atMs;
     return hasPaused ? [] : peers.filter(({ storeId }) => this.#pauses.get(storeId)?.some(overlaps) !== true);
+  }
+
+  #lastUnexplainedMs(storeId: number, cause: TimedCause): number {
+    const last = this.#intervals.get(storeId)?.findLast((one) => one[cause] !== undefined);
+    return last === undefined ? 0 : unexplainedMs(last, cause);
   }
 
   /** Returns just enough of the newest intervals with this measurement for a verdict, or all if too few. */

@@ -6,8 +6,10 @@ import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import type { PageContext } from '../../placement/dashboard/page_query.js';
 import { buildPage } from '../../placement/dashboard/pages.js';
+import { LeaderTasks } from '../../placement/leader/leader_tasks.js';
 import { LeaderWork } from '../../placement/leader/leader_work.js';
 import { activityWindowMs, checksPerTickMax, loadSampleMs, workPerTurnMax } from '../../placement/limits.js';
+import { finish } from '../../placement/paced_work.js';
 import { placementRegistry } from '../../placement/placement_metrics.js';
 import { examineWithoutLeader } from '../../placement/services/cluster_status.js';
 import { furtherTest } from '../support/rounds.js';
@@ -44,11 +46,22 @@ function endTask(name = request): void {
 
 const runtime = VirtualRuntime.prototype;
 const [every, nextTurn] = [Reflect.get(runtime, 'every'), Reflect.get(runtime, 'nextTurn')];
+/** The timers of the leader's tasks share one source text, so each is named after its task. */
+let taskText: string | null = null;
+for (const name of ['every', 'everyInSteps'] as const) {
+  const original = Reflect.get(LeaderTasks.prototype, name) as (periodMs: number, task: unknown) => void;
+  LeaderTasks.prototype[name] = function (periodMs: number, task: unknown) {
+    taskText ??= String(task);
+    original.call(this, periodMs, task);
+    taskText = null;
+  };
+}
 runtime.every = function (periodMs, fn) {
+  const name = `the timer ${taskText ?? String(fn)}`;
   return every.call(this, periodMs, () => {
     endTask();
     fn();
-    endTask(`the timer ${String(fn)}`);
+    endTask(name);
   });
 };
 runtime.nextTurn = function (fn) {
@@ -158,7 +171,7 @@ t.test('heartbeats that have waited for the leader do not add to the work of a l
     for (let sent = 0; sent < heartbeats; sent++) session.heartbeat({}, { activity: report });
     await cluster.scripted.group.clock.settle();
     work = 0;
-    activity.measureShards();
+    finish(activity.measureShards());
     return work;
   };
   const usual = await measureSample(Math.ceil(activityWindowMs / 1_000), 100);

@@ -1,5 +1,10 @@
+import { Registry } from 'prom-client';
 import t from 'tap';
-import { sliceMsMax, workPerTurnMax } from '../../placement/limits.js';
+import { nodeRuntime } from '../../src/base/node_runtime.js';
+import { createMeter } from '../../src/net/transport/port/metrics.js';
+import { LeaderTasks } from '../../placement/leader/leader_tasks.js';
+import { scrapeSliceSeriesMax, sliceMsMax, workPerTurnMax } from '../../placement/limits.js';
+import { PacedRegistry } from '../../placement/paced_registry.js';
 import { PacedWork, type Steps } from '../../placement/paced_work.js';
 import { ShardIndex } from '../../placement/state/shard_ranges.js';
 
@@ -40,6 +45,72 @@ t.test('a slice of slow steps ends at its time limit', async (t) => {
   t.equal(nowMs, sliceMsMax);
   turns.shift()?.();
   t.equal(nowMs, 2 * sliceMsMax);
+});
+
+t.test('short computations that start in one iteration share its time limit', async (t) => {
+  const turns: (() => void)[] = [];
+  let nowMs = 0;
+  const paced = new PacedWork({ nowMs: () => nowMs, nextTurn: (fn) => void turns.push(fn) });
+  function* work(): Steps {
+    yield 0;
+    nowMs += sliceMsMax / 2;
+  }
+  for (let started = 0; started < 5; started++) paced.start(work());
+  t.equal(nowMs, sliceMsMax);
+  turns.shift()?.();
+  t.equal(nowMs, 2 * sliceMsMax);
+});
+
+t.test("the leader's slow tasks run in separate iterations, do not pile up, and end with the term", async (t) => {
+  const [turns, timers]: [(() => void)[], (() => void)[]] = [[], []];
+  let [nowMs, done] = [0, ''];
+  const tasks = new LeaderTasks({
+    ...nodeRuntime(),
+    nowMs: () => nowMs,
+    nextTurn: (fn) => void turns.push(fn),
+    every: (_periodMs, fn) => {
+      timers.push(fn);
+      return { cancel: () => undefined };
+    },
+  });
+  for (const name of 'abc') {
+    tasks.every(1, () => {
+      done += name;
+      nowMs += sliceMsMax;
+    });
+  }
+  const finishTurns = (): void => {
+    for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
+      done += ' ';
+      turn();
+    }
+  };
+  for (const due of [...timers, ...timers]) due();
+  finishTurns();
+  t.equal(done.trim(), 'a b c');
+  done = '';
+  for (const due of timers) due();
+  tasks.close();
+  finishTurns();
+  t.equal(done.trim(), 'a');
+});
+
+t.test('a slow scrape pauses within a large metric, and has the text of an ordinary scrape', async (t) => {
+  let [nowMs, turns] = [0, 0];
+  const nextTurn = (fn: () => void): void => {
+    turns++;
+    fn();
+  };
+  const [paced, plain] = [new PacedRegistry({ nowMs: () => (nowMs += sliceMsMax), nextTurn }, () => 0), new Registry()];
+  const series = Array.from({ length: 10 * scrapeSliceSeriesMax + 1 }, (_, at) => [{ name: `"${at}\n` }, at] as const);
+  for (const { gauge, counter, histogram } of [createMeter(paced), createMeter(plain)]) {
+    gauge('many', 'Many\nseries.', () => series, ['name']);
+    gauge('none', 'No series.', () => [], ['name']);
+    counter('one_total', 'One series.', () => 7);
+    histogram('delay', 'A histogram.', () => ({ bounds: [1], cumulative: [1, 2], sum: 3 }));
+  }
+  t.equal(await paced.metrics(), await plain.metrics());
+  t.ok(turns > 10, `${turns} pauses`);
 });
 
 t.test('an iteration over an index continues after the index has changed', async (t) => {

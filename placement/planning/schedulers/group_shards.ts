@@ -61,6 +61,7 @@ export class ShardGrouping {
         break;
       }
       if (search.improve(next.value)) hasRoom = mayAddSwap(context);
+      if (cursors.isTimeUp()) break;
     }
     if (search.plans.length > 0) this.#busyAtMs = view.nowMs;
     return search.plans;
