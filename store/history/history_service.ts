@@ -21,6 +21,7 @@ import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/g
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { AuditRecords } from '../activity/audit_records.js';
+import type { ClusterClock } from '../clock/cluster_clock.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 import type { Caller, KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, notInWheel } from '../kv/deadline_wheel.js';
@@ -28,8 +29,10 @@ import { checkSpan } from '../kv/kv_checks.js';
 import type { ShardRead } from '../kv/fetch_queue.js';
 import type { ShardOperation } from '../kv/shard_operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
+import { findLatestTimeMs } from '../kv/time_checks.js';
 import { droppedError, epochError, leaderError, unreadableError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
+import { checkRecordAfterRestore, reportRestore } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -56,6 +59,7 @@ export interface HistoryRequest extends KeySpan {
 }
 
 export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion' | 'lineage'> {
+  readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly access: StoreAccess;
   readonly audit: Pick<AuditRecords, 'roleChanged' | 'roleChangeRejected'>;
@@ -124,12 +128,16 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     }
   }
 
-  validate(op: HistoryRequest, { shard }: ShardStateMachine, permissions: Permissions | null): TypedError | null {
+  validate(op: HistoryRequest, machine: ShardStateMachine, permissions: Permissions | null): TypedError | null {
+    const { shard, state } = machine;
+    const { clock, lineage } = this.#options;
+    const record = op.request.$case === 'mirror' ? op.request.value.record : undefined;
     return (
       checkHistoryVersion(this.#options) ??
       checkSpan(op) ??
       (inRange(op.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, op.startKey)) ??
-      this.#checkArguments(op.request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin)
+      this.#checkArguments(op.request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin) ??
+      checkRecordAfterRestore(state.mirror, record, lineage.lastRestoreAtMs, findLatestTimeMs(clock, machine))
     );
   }
 
@@ -392,6 +400,8 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     };
     if (op.request.$case === 'status' || op.request.$case === 'mirror') {
       result.restoredAtMs = this.#options.lineage.lastRestoreAtMs;
+      const nowMs = findLatestTimeMs(this.#options.clock, machine);
+      result.mirror = reportRestore(machine.state.mirror, result.restoredAtMs, nowMs) ?? undefined;
       result.recoveredUpTo =
         history === null ? 0 : findRecoveryBound(history, getEpoch(machine.shard), result.mirror?.record);
     }

@@ -129,9 +129,11 @@ export function restartLog(history: ShardHistory, revision: number): ShardHistor
 /**
  * Returns a revision up to which an unsafe recovery may have lost changes, or 0. It can be too high.
  *
- * A recovery raises the confVer far, and restarts the log. Retention never moves `ownAfter`, so that still
- * dates the recovery later. A merge keeps neither value of its source. The merged log then begins later than
- * both its own stream and the retention explain, until the retention has passed the recovery.
+ * A recovery adds a large increment to `confVer`, and restarts the log at `ownAfter`. Retention never changes
+ * `ownAfter`, so it remains a bound for the recovery.
+ *
+ * If the recovered shard is merged into its neighbor, both values are lost. The only evidence is then that
+ * `logFrom` is higher than both `ownAfter` and `agedUpTo`. It lasts until `agedUpTo` reaches `logFrom`.
  */
 export function findRecoveryBound(
   { logFrom, ownAfter, agedUpTo }: ShardHistory,

@@ -8,6 +8,7 @@ import {
   isStandby,
   isWritable,
   locatePeer,
+  predatesRestore,
   readOnlyReason,
 } from '../../src/model/mirror_state.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
@@ -85,6 +86,37 @@ export function markDamaged(mirror: ShardMirror | null): ShardMirror | null {
   // The next epoch fences a running mirror, which would otherwise overwrite the mark.
   const claim = { epoch: (mirror.claim?.epoch ?? 0) + 1, sessionId: 0 };
   return { ...mirror, claim, record: { ...mirror.record, isDamaged: true } };
+}
+
+/**
+ * Returns the state that a leader reports. Commands of release 0.3.0 know nothing of restores, but they stop
+ * at a damaged record. A copy without a cursor starts over, so it has nothing to lose.
+ */
+export function reportRestore(mirror: ShardMirror | null, restoredAtMs: number, nowMs: number): ShardMirror | null {
+  if (mirror?.record === undefined || !claimsWrites(mirror.record)) return mirror;
+  if (!predatesRestore(mirror, restoredAtMs, nowMs)) return mirror;
+  return { ...mirror, record: { ...mirror.record, isDamaged: true } };
+}
+
+/**
+ * Returns the error if a published record would hide that a shard went back. The records of a reset, of a
+ * new copy and of a promotion always pass.
+ */
+export function checkRecordAfterRestore(
+  mirror: ShardMirror | null,
+  record: MirrorRecord | undefined,
+  restoredAtMs: number,
+  nowMs: number,
+): TypedError | null {
+  if (record === undefined || !claimsWrites(record) || record.isDamaged) return null;
+  if (mirror === null || !predatesRestore(mirror, restoredAtMs, nowMs)) return null;
+  const message = 'the standby may have lost entries in a restore: run `skerry mirror reset`';
+  return failedPrecondition('STANDBY_DAMAGED', message);
+}
+
+/** Whether a record says that its standby has the writes of the source up to a cursor. */
+function claimsWrites(record: MirrorRecord): boolean {
+  return isStandby(record) && record.cursor > 0;
 }
 
 export function isIncomplete(mirror: ShardMirror | null): boolean {

@@ -39,7 +39,8 @@ export class KeyspaceClaim {
     this.id = id;
     this.found = found;
     this.#lastRevision = found.revision;
-    this.#record = found.record ?? MirrorRecord.create();
+    // Publishing replaces the evidence of damage in every shard, so the record must carry it.
+    this.#record = { ...(found.record ?? MirrorRecord.create()), isDamaged: found.hasRecoveredShard };
     this.#estimatedAtMs = client.runtime.nowMs() - found.recordAgeMs;
     this.#timer = client.runtime.every(heartbeatMs, () => this.#renew());
   }

@@ -293,8 +293,7 @@ class Mirror {
     const gap = this.#check(claim.found);
     if (gap?.reason === 'FORKED' && claim.record.role === MirrorRole.STANDBY) {
       // The source's evidence does not last, and a later `recopy` would then discard the standby.
-      const fork = markFork(claim.record, { after: 0, upTo: claim.record.cursor });
-      await claim.publish({ ...fork, isDamaged: claim.found.hasRecoveredShard });
+      await claim.publish(markFork(claim.record, { after: 0, upTo: claim.record.cursor }));
       throw gap;
     }
     if (gap !== null) {

@@ -71,6 +71,11 @@ export function possibleForkRefusal(name: string): MirrorRefusal {
   return new MirrorRefusal('FORKED', `${problem}: start \`skerry mirror run\`, which compares their histories`);
 }
 
+export function damagedRefusal(name: string): MirrorRefusal {
+  const problem = `standby ${name} may have lost entries in an unsafe recovery or a restore`;
+  return new MirrorRefusal('STANDBY_DAMAGED', `${problem}: ${resetRemedy}`);
+}
+
 function lostWritesRefusal(name: string): MirrorRefusal {
   const cause = 'the source went through a shard recovery or a restore';
   const problem = `${cause}, so standby ${name} may have the only copy of some writes, and cannot continue`;
@@ -133,10 +138,7 @@ export function findGap(
   if (!hasRecoveredShard && !isExpired) return null;
   // The lineage will not be compared, so a fork cannot be ruled out.
   if (source.mayHaveLostWritesOf(record)) return lostWritesRefusal(name);
-  if (hasRecoveredShard) {
-    const problem = `standby ${name} may have lost entries in an unsafe recovery or a restore`;
-    return new MirrorRefusal('STANDBY_DAMAGED', `${problem}: ${resetRemedy}`);
-  }
+  if (hasRecoveredShard) return damagedRefusal(name);
   const problem = `standby ${name} is complete up to ${formatTime(record.completeAtMs)}`;
   return new MirrorRefusal(
     'CURSOR_EXPIRED',

@@ -11,6 +11,7 @@ import {
   checkHistory,
   checkPair,
   checkPeer,
+  damagedRefusal,
   describeRevision,
   findFinalRole,
   findGap,
@@ -88,7 +89,7 @@ export function forcePromotion(options: StandbyOptions, isStandbyLost = false): 
         const sourceNowMs = sourceTimeMs + claim.found.recordAgeMs;
         const atLeast = Math.max(sourceRevision, sourceNowMs * 1000) + revisionMarginMs * 1000;
         await keepHistory(claim, claim.record.retainMs);
-        await openForWrites(claim, atLeast, { isDamaged: claim.found.hasRecoveredShard });
+        await openForWrites(claim, atLeast, false);
       } else await claim.publish(role === MirrorRole.PROMOTED ? {} : MirrorRecord.create());
       await saveReport(options, null);
       return role === MirrorRole.STANDBY ? 'forced' : role === MirrorRole.PROMOTED ? 'repeated' : 'cancelled';
@@ -249,7 +250,7 @@ async function handOver(
     // A source that went back to an older copy meanwhile was not frozen until it got the mark.
     if (source.client.mirror.connectionsOpened !== connections)
       await applyChanges(claim, source, (lastRevision = await source.cut(claim.signal)));
-    await openForWrites(claim, lastRevision, { isLossless: true });
+    await openForWrites(claim, lastRevision, true);
   } finally {
     sourceClaim.end();
   }
@@ -271,9 +272,12 @@ async function keepHistory(claim: KeyspaceClaim, retainMs: number): Promise<void
   if (own === 0 || availableAfter === null) await claim.client.history.setRetention(own || retainMs, claim.options);
 }
 
-async function openForWrites(claim: KeyspaceClaim, atLeast: number, change: Partial<MirrorRecord>): Promise<void> {
+async function openForWrites(claim: KeyspaceClaim, atLeast: number, isLossless: boolean): Promise<void> {
   const promotedAt = await claim.closeRevision(atLeast);
-  await claim.publish({ ...change, role: MirrorRole.PROMOTED, promotedAt });
+  // A store may have been restored while this command waited for it.
+  const { hasRecoveredShard: isDamaged } = await inspect(claim.client, claim.signal);
+  if (isDamaged && isLossless) throw damagedRefusal(claim.client.mirror.toPeer().name);
+  await claim.publish({ role: MirrorRole.PROMOTED, promotedAt, isLossless, isDamaged });
 }
 
 /** The frozen source has exactly the entries that the standby had at its promotion. */
@@ -305,6 +309,7 @@ async function reverse(
     const isFrozen = claim.record.role === MirrorRole.FROZEN;
     await atSource(claim.publish(isFrozen ? { ...position, role: MirrorRole.STANDBY, retainMs } : {}));
     await atSource(claim.release());
+    if (claim.record.isDamaged) log(`warning: at ${describePeer(source.peer)}, ${damagedRefusal(sourceName).message}`);
     const report = toReport(source.peer.keyspaceId, claim.record);
     await saveReport({ cluster: { meta: sourceMeta }, name: sourceName, log }, report);
   } finally {

@@ -76,7 +76,7 @@ export class MirrorSource {
 
   /** Whether, as of the last refresh, a store has accepted a restore after the cursor of a standby. */
   wasRestoredSince({ cursor, sourceTimeMs }: MirrorRecord): boolean {
-    // After a wrong time, revisions stay in the future.
+    // If the source's cluster clock was once set ahead, its revisions stay in the future.
     return this.#state.restoredAtMs > Math.min(cursor / 1000, sourceTimeMs);
   }
 

@@ -21,7 +21,7 @@ export function classifyLineage(record: MirrorRecord | undefined): 'verified' | 
 export function classifyDataLoss(record: MirrorRecord | undefined): 'none' | 'unknown' | 'possible' | null {
   if (record?.role !== MirrorRole.PROMOTED) return null;
   if (!record.isLossless) return 'possible';
-  return classifyLineage(record) === 'verified' ? 'none' : 'unknown';
+  return classifyLineage(record) === 'verified' && !record.isDamaged ? 'none' : 'unknown';
 }
 
 export function describePromotion(promotion: Promotion, name: string): string[] {
@@ -51,7 +51,8 @@ export function listDoubts(record: MirrorRecord): string[] {
   const fork = readFork(record);
   if (fork !== undefined) doubts.push(`the keyspace has forked from its source: ${describeFork(fork)}`);
   if (classifyLineage(record) === 'unknown') {
-    const cause = 'the source was restored, or was mirrored by release 0.3.0 or below cluster version 7';
+    const cause =
+      'the source was restored, or the standby was mirrored by release 0.3.0 or while its own cluster was below version 7';
     doubts.push(`it is unknown whether the source ever went back to an older copy, because ${cause}`);
   }
   return doubts.map((doubt) => `warning: ${doubt}`);

@@ -8,7 +8,10 @@ import type { MirrorSource } from './source.js';
 
 /** The source's count of connections when the lineage of a claim was last verified. */
 const verifiedAt = new WeakMap<KeyspaceClaim, number>();
-/** The last restore for which the whole log was compared. The cursor may take long to pass its time. */
+/**
+ * The time of the last restore for which the log was compared from the oldest available mark. The cursor may
+ * take long to pass that time.
+ */
 const comparedRestoreAtMs = new WeakMap<MirrorSource, number>();
 
 /**
@@ -32,7 +35,8 @@ export async function verifyLineage(claim: KeyspaceClaim, source: MirrorSource):
     const log = await source.openLog(claim.signal);
     const { restoredAtMs } = source.state;
     const isRestored = source.wasRestoredSince(claim.record) && comparedRestoreAtMs.get(source) !== restoredAtMs;
-    // An earlier check has raised the revisions of the shards that it read.
+    // An earlier check has raised the revisions of the shards that it read. After a restore, no mark is known
+    // to be a common point, because a write may have raised the revision of a shard that went back.
     lowestRevision = isRestored ? 0 : Math.min(lowestRevision, source.state.lowestRevision);
     let lineage = stored ?? (await startLineage(log, cursor, true));
     const fork = stored === undefined ? null : await findFork(log, stored, lowestRevision);

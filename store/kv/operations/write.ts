@@ -15,7 +15,7 @@ import type { Reservations } from '../../transactions/reservations.js';
 import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
 import type { KvWrites } from '../kv_writes.js';
 import type { ShardOperation } from '../shard_operation.js';
-import { checkTime } from '../time_checks.js';
+import { checkTime, findLatestTimeMs } from '../time_checks.js';
 
 export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'lineage'> {
   readonly clock: ClusterClock;
@@ -57,11 +57,17 @@ function isUnthrottledStep({ step }: ShardWrite): boolean {
 }
 
 /** A mirror that has outlived a restore would store a new record, which hides that the shard went back. */
-function checkRestore({ lineage }: WriteParts, machine: ShardStateMachine, { command }: ShardWrite): TypedError | null {
+function checkRestore(
+  { clock, lineage }: WriteParts,
+  machine: ShardStateMachine,
+  { command }: ShardWrite,
+): TypedError | null {
   if (command.mirror === undefined) return null;
   const { mirror } = machine.state;
-  const isRestored = mirror !== null && predatesRestore(mirror, lineage.lastRestoreAtMs, machine.nextTimeMs());
-  return isRestored ? mirrorError('fenced', mirror) : null;
+  if (mirror === null || !predatesRestore(mirror, lineage.lastRestoreAtMs, findLatestTimeMs(clock, machine)))
+    return null;
+  // Until the clock is verified, even the record of a new copy is dated before the restore.
+  return clock.isVerified ? mirrorError('fenced', mirror) : serverIsBusy('clock_unverified', busyRetryAfterMs);
 }
 
 function checkSpace({ replicas, isDiskFull }: WriteParts, shardId: number, write: ShardWrite): TypedError | null {

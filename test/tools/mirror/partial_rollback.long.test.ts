@@ -1,12 +1,15 @@
+import { EventEmitter, once } from 'node:events';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { firstShard } from '../../../src/client/core/history/mirror_access.js';
 import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import type { Machine } from '../../../src/testing/machines/machine.js';
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
+import { KeyspaceClaim } from '../../../src/tools/mirror/claim.js';
 import { lineageCheckBytes } from '../../../src/tools/mirror/limits.js';
 import { runMirror } from '../../../src/tools/mirror/mirror.js';
 import { forcePromotion, rehearseSwitchover, switchOver } from '../../../src/tools/mirror/promote.js';
-import { resetStandby } from '../../../src/tools/mirror/standby.js';
+import { inspect, resetStandby } from '../../../src/tools/mirror/standby.js';
 import { classifyDataLoss, classifyLineage } from '../../../src/tools/mirror/statements.js';
 import { assertRejects } from '../../support/assertions.js';
 import { type Tamper, withReason } from './support/mirror_rig.js';
@@ -207,16 +210,79 @@ t.test('a mirror that outlives the restore of its standby does not hide it', asy
   t.equal((await clock.resolve(forcePromotion(options))).isDamaged, true, 'a forced promotion says so');
 });
 
-t.test('a shard that went back to before its keyspace became a standby is damaged too', async (t) => {
-  const { clock, source, standby, options, mirrorFor, takeSnapshot, write } = await startRig(t, 'standby');
-  await clock.resolve(mirrorFor(2_000));
-  await clock.resolve(switchOver(options));
-  const rollBack = takeSnapshot();
-  await clock.resolve(switchOver(source.options(standby)));
-  await write('a-lost');
-  await clock.resolve(mirrorFor(3_000));
+/** Like the commands of release 0.3.0, rewrites the newest record without regard to a restore. */
+function republish(site: ModelSite): Promise<void> {
+  return site.with(async (client) => {
+    const claim = await KeyspaceClaim.take(client, await inspect(client));
+    await claim.publish({ isDamaged: false }).finally(() => claim.end());
+  });
+}
+
+for (const next of ['nothing', 'a repeated switchover', 'a command of 0.3.0'] as const) {
+  t.test(`a shard that went back to before its keyspace became a standby is damaged after ${next}`, async (t) => {
+    const { clock, source, standby, options, mirrorFor, takeSnapshot, write } = await startRig(t, 'standby');
+    await clock.resolve(mirrorFor(2_000));
+    await clock.resolve(switchOver(options));
+    const rollBack = takeSnapshot();
+    await clock.resolve(switchOver(source.options(standby)));
+    await write('a-lost');
+    await clock.resolve(mirrorFor(3_000));
+    await rollBack();
+    if (next === 'a command of 0.3.0') await assertRejects(t, clock.resolve(republish(standby)), damaged);
+    if (next === 'a repeated switchover') {
+      const logs: string[] = [];
+      await clock.resolve(switchOver({ ...source.options(standby), log: (text) => void logs.push(text) }));
+      t.match(logs.join(), /may have lost entries/);
+      t.equal((await clock.resolve(standby.state())).isUniform, true, 'no shard accepts writes');
+    }
+    await assertRejects(t, clock.resolve(switchOver(options)), damaged);
+    await clock.resolve(resetStandby(options, () => undefined));
+    await clock.resolve(mirrorFor(10_000));
+    t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
+    t.equal(await clock.resolve(standby.with((client) => client.exists('a-lost'))), true);
+  });
+}
+
+t.test('a restored shard reports its damage in the field that release 0.3.0 reads', async (t) => {
+  const { clock, standby, mirrorWrites } = await startRig(t, 'standby');
+  const rollBack = await mirrorWrites();
   await rollBack();
-  await assertRejects(t, clock.resolve(switchOver(options)), damaged);
+  await assertRejects(t, clock.resolve(republish(standby)), damaged);
+  const state = await clock.resolve(standby.with((client) => client.mirror.inspect({}, firstShard)));
+  t.equal(state.record?.isDamaged, true);
+});
+
+for (const promote of [switchOver, forcePromotion]) {
+  t.test(`${promote.name} reports a shard that went back to before the promotion`, async (t) => {
+    const { clock, options, mirrorWrites } = await startRig(t, 'standby');
+    const rollBack = await mirrorWrites();
+    await clock.resolve(switchOver(options));
+    await rollBack();
+    for (const attempt of ['first', 'second']) {
+      const promotion = await clock.resolve(promote(options));
+      t.strictSame([promotion.isDamaged, classifyDataLoss(promotion)], [true, 'unknown'], attempt);
+    }
+  });
+}
+
+t.test('a switchover notices a restore of the standby after its last write', async (t) => {
+  const { clock, source, standby, mirrorWrites } = await startRig(t, 'standby');
+  const rollBack = await mirrorWrites();
+  const events = new EventEmitter();
+  const pauseAtEnd: Tamper = ({ history }) => {
+    const closeRevision = history.closeRevision.bind(history);
+    history.closeRevision = async (...args) => {
+      events.emit('reached');
+      await once(events, 'restored');
+      return closeRevision(...args);
+    };
+  };
+  const ended = assertRejects(t, switchOver(standby.options(source, pauseAtEnd)), damaged);
+  await clock.resolve(once(events, 'reached'));
+  await rollBack();
+  events.emit('restored');
+  await clock.resolve(ended);
+  t.equal((await clock.resolve(standby.state())).record?.role, MirrorRole.STANDBY);
 });
 
 for (const site of ['source', 'standby'] as const) {

@@ -186,8 +186,10 @@ function combine(results: readonly HistoryResult[], wallMs: number): MirrorState
   const isDamaged = ({ mirror, restoredAtMs = 0, timeMs }: HistoryResult): boolean =>
     mirror?.record === undefined ||
     mirror.record.isDamaged ||
-    // The time of a restored shard is behind until its leader has verified its clock.
-    (isStandby(record) && predatesRestore(mirror, restoredAtMs, Math.max(timeMs, wallMs)));
+    // A shard that has missed a promotion may also have lost the mirror's last writes.
+    ((isStandby(record) || mirror.record.role !== record?.role) &&
+      // The time of a restored shard is behind until its leader has verified its clock.
+      predatesRestore(mirror, restoredAtMs, Math.max(timeMs, wallMs)));
   return {
     claim,
     record,
