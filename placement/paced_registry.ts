@@ -33,7 +33,7 @@ export class PacedRegistry extends Registry {
   }
 }
 
-/** The library formats only whole metrics, so each slice of the series poses as one. */
+/** The library formats only whole metrics, so each slice of the series is formatted as a separate metric. */
 async function formatInSlices(metric: Gauge | Counter, pauseIfDue: () => Promise<void>): Promise<string> {
   const { values, ...description } = await metric.get();
   const registry = new Registry();

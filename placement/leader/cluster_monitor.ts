@@ -24,7 +24,7 @@ export interface ClusterMonitorOptions {
 
 /**
  * What the leader observes for people: activity, slow requests, the load history, the progress of drains and
- * the totals behind health and metrics. It has its own timers, and no scheduling decision reads it.
+ * the totals behind health and metrics. It has its own tasks, and no scheduling decision reads it.
  */
 export class ClusterMonitor {
   readonly view: ClusterView;

@@ -3,7 +3,7 @@ import { PacedWork, type Steps } from '../paced_work.js';
 
 /**
  * Runs the background tasks of one leadership term in turn. After a slow iteration of the event loop, all
- * timers are due at once. If their tasks ran together, the next iteration would be slower still.
+ * timers are due simultaneously. If their tasks ran together, the next iteration would be slower still.
  */
 export class LeaderTasks {
   readonly #runtime: Runtime;

@@ -209,7 +209,7 @@ export class LeaderWork {
     );
     this.#applySettings();
     this.#resumeOperators();
-    tasks.every(settings.patrolIntervalMs, () => this.#tick());
+    tasks.everyInSteps(settings.patrolIntervalMs, () => this.#tick());
     tasks.every(slowCheckMs, () => this.#checkSlowStores());
     tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.scheduleInSteps(() => this.#beginPlanning()));
     tasks.every(allowanceIntervalMs, () => this.#updateAllowances());
@@ -408,10 +408,13 @@ export class LeaderWork {
     return () => runtime.nowMs() >= untilMs;
   }
 
-  #tick(): void {
-    const isTimeUp = this.#beginPlanning();
+  *#tick(): Steps {
+    this.#readClock();
     this.view.expireHeldLoads();
-    this.planner.tick(isTimeUp);
+    this.planner.controller.tick();
+    yield 0;
+    this.planner.checkShards(this.#beginPlanning());
+    yield 0;
     this.#keyspaces.tick();
     for (const keyspaceId of this.#drops.takeStalled(this.view.state, this.view.nowMs))
       this.#background({ kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax });

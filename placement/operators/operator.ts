@@ -148,14 +148,21 @@ export interface PlanEffect {
 }
 
 export function computePlanEffect({ steps }: Pick<OperatorPlan, 'steps'>): PlanEffect {
-  const adds: number[] = [];
-  const removes: number[] = [];
+  let [adds, removes] = [noStores, noStores];
   let leaderTo = 0;
   for (const step of steps) {
     const effect = stepEffect(step);
-    adds.push(...(effect.adds ?? []));
-    removes.push(...(effect.removes ?? []));
+    adds = join(adds, effect.adds);
+    removes = join(removes, effect.removes);
     leaderTo = effect.leaderTo ?? leaderTo;
   }
   return { adds, removes, leaderTo };
+}
+
+const noStores: readonly number[] = [];
+
+/** Every planning context computes the effects of all operators, so this avoids needless copies. */
+function join(first: readonly number[], second = noStores): readonly number[] {
+  if (second.length === 0) return first;
+  return first.length === 0 ? second : [...first, ...second];
 }

@@ -135,11 +135,15 @@ export class Planner {
     this.table.shardRemoved(shardId);
   }
 
-  /** Drives operators, then checks shards, up to the per-tick limits and until the time is up. */
+  /** Drives operators, and then checks shards. */
   tick(isTimeUp = (): boolean => false): void {
-    const { view } = this.#options;
     this.controller.tick();
-    if (!view.isWarmedUp()) return;
+    this.checkShards(isTimeUp);
+  }
+
+  /** Checks shards up to the per-tick limits, and until the time is up. */
+  checkShards(isTimeUp: () => boolean): void {
+    if (!this.#options.view.isWarmedUp()) return;
     this.#noticeDownStores();
     this.#takeFromStores();
     this.#takeWaiting();

@@ -81,9 +81,11 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
   const effect = computePlanEffect(plan);
   const bytes = view.status(shardId)?.approximateBytes ?? 0;
   const count = (storeIds: readonly number[], moves: 'incoming' | 'outgoing', by: 1 | -1): void => {
-    for (const load of storeIds.flatMap((storeId) => loads.get(storeId) ?? [])) {
+    for (const storeId of storeIds) {
+      const load = loads.get(storeId);
+      if (load === undefined) continue;
       load[moves]++;
-      const hasReplica = view.state.shards.idsOn(load.store.storeId).has(shardId);
+      const hasReplica = view.state.shards.idsOn(storeId).has(shardId);
       if (hasReplica === (by === 1)) continue;
       load.replicas += by;
       load.bytes += by * bytes;
