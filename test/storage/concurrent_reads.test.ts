@@ -167,6 +167,8 @@ t.test('a page from the middle of a batch with a range delete is read again', as
 
 for (const reverse of [false, true]) {
   t.test(`a page is read again if a span that it skipped gets a row, reverse: ${String(reverse)}`, async (t) => {
+    // A scan ends its page early after a slow step, which a pause of this process would look like.
+    t.capture(performance, 'now', () => 0);
     const db = new Bench('m');
     db.spans.noteRange(bytes('a'), bytes('f'));
     db.spans.noteRange(bytes('t'), bytes('z'));
