@@ -52,7 +52,8 @@ export function listDoubts(record: MirrorRecord): string[] {
   if (fork !== undefined) doubts.push(`the keyspace has forked from its source: ${describeFork(fork)}`);
   if (classifyLineage(record) === 'unknown') {
     const cause =
-      'the source was restored, or the standby was mirrored by release 0.3.0 or while its own cluster was below version 7';
+      'the source was restored, or the standby was mirrored by release 0.3.0 ' +
+      'or while its own cluster was below version 7';
     doubts.push(`it is unknown whether the source ever went back to an older copy, because ${cause}`);
   }
   return doubts.map((doubt) => `warning: ${doubt}`);
