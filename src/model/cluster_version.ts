@@ -12,6 +12,7 @@
  *   6  standby keyspaces; leader fallbacks, stores that never lead, and nested spread in policies
  *   7  the lineage of a standby, and the address of its peer
  *   8  placement drops a large keyspace with several commands
+ *   9  the timeline of a shard's history
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -32,7 +33,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 8 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 9 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -80,6 +81,9 @@ export const mirrorLineageVersion = 7;
 export const gradualDropVersion = 8;
 /** The first version in which a stored limit of 0 on repairs or moves scales with the cluster. */
 export const scaledLimitsVersion: number = gradualDropVersion;
+
+/** The first version in which a recovery or an accepted restore starts a new timeline in a shard. */
+export const timelineVersion = 9;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -70,8 +70,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 9, required: 9 });
+    second.recordClusterVersion({ active: 10, required: 10 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 8, but the cluster has version 9/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 9, but the cluster has version 10/);
   },
 );
