@@ -1,64 +1,65 @@
 /**
- * The coverage marks of the product (src/base/coverage_marks.ts). marks.test.ts keeps this list equal to the
- * code, and seeds.long.test.ts fails if the simulator no longer reaches one of them.
+ * The coverage marks of the product (src/base/coverage_marks.ts), each with the scenario that reaches it on
+ * every seed. marks.test.ts keeps the names equal to the code, and scenarios.long.test.ts runs the scenarios.
  */
-export const markNames = [
+export const scenarioOfMark = {
   // Raft
-  'append-below-commit-index',
-  'append-rejected',
-  'election-lost',
-  'leader-loses-quorum',
-  'transfer-aborted',
+  'append-below-commit-index': 'appendsAreDuplicated',
+  'append-rejected': 'laggardCampaigns',
+  'election-lost': 'laggardCampaigns',
+  'leader-loses-quorum': 'leaderIsCutOff',
+  'transfer-aborted': 'transferIsLost',
   // Administration
-  'change-would-lose-quorum',
+  'change-would-lose-quorum': 'liveVoterIsRemoved',
   // Snapshots
-  'snapshot-installed-again',
-  'snapshot-not-delivered',
-  'snapshot-overlaps-replica',
-  'snapshot-restored',
+  'snapshot-installed-again': 'memberIsDestroyed',
+  'snapshot-not-delivered': 'storeMissesSplit',
+  'snapshot-overlaps-replica': 'storeMissesSplit',
+  'snapshot-restored': 'memberIsDestroyed',
   // Disks and log recovery
-  'applied-before-sync',
-  'disk-stalled',
-  'log-restarts-at-engine',
-  'replica-quarantined',
-  'replica-starts-with-unapplied-entries',
-  'torn-write-truncated',
+  'applied-before-sync': 'leaderRunsAhead',
+  'disk-stalled': 'leaderDiskStalls',
+  'log-restarts-at-engine': 'leaderRunsAhead',
+  'replica-quarantined': 'mergeWithLostSource',
+  'replica-starts-with-unapplied-entries': 'soleMemberRestarts',
+  'torn-write-truncated': 'writesAreTorn',
   // Copies of data directories
-  'copy-refused',
-  'original-replaces-copy',
+  'copy-refused': 'oldCopyMeetsLaggard',
+  'original-replaces-copy': 'cloneMisleadsWitness',
   // Splits, merges and moves
-  'merge-inherits-locks',
-  'merge-requests-target-leadership',
-  'merge-rolled-back',
-  'split-inherits-locks',
-  'stale-replica-destroyed',
+  'merge-inherits-locks': 'mergeMeetsLocks',
+  'merge-requests-target-leadership': 'mergeWithLostSource',
+  'merge-rolled-back': 'mergeWithLostSource',
+  'split-inherits-locks': 'splitMeetsLocks',
+  'stale-replica-destroyed': 'memberIsDestroyed',
   // Sessions
-  'values-read-ahead',
-  'write-deduplicated',
-  'write-outside-shard',
+  'values-read-ahead': 'valuesAreCold',
+  'write-deduplicated': 'writesBehindSplit',
+  'write-outside-shard': 'writesBehindSplit',
   // Bounded staleness
-  'proof-outlives-split-or-merge',
+  'proof-outlives-split-or-merge': 'boundedReadsSpanSplit',
   // Slow reads
-  'apply-pass-suspended',
-  'scan-overtaken',
+  'apply-pass-suspended': 'valuesAreCold',
+  'scan-overtaken': 'scanIsOvertaken',
   // Lock resolution
-  'close-awaits-lock-resolution',
-  'commit-after-deadline',
-  'lock-from-the-future',
-  'orphan-rolled-back',
-  'orphaned-record-resolved',
+  'close-awaits-lock-resolution': 'frontendCloses',
+  'commit-after-deadline': 'coordinatorStalls',
+  'lock-from-the-future': 'locksFromTheFuture',
+  'orphan-rolled-back': 'coordinatorStalls',
+  'orphaned-record-resolved': 'commitAcrossPartition',
   // Placement
-  'former-member-notified',
-  'leaving-member-hands-over',
-  'shard-lookup-changes-member',
-  'stateless-member-gets-request',
-  'stateless-member-learns-members',
-  'stateless-member-notified',
-  'store-loads-member-list',
-  'time-repair-loses-store',
-] as const;
+  'former-member-notified': 'memberMissesRemoval',
+  'leaving-member-hands-over': 'soleMemberRestarts',
+  'shard-lookup-changes-member': 'leaderIsCutOff',
+  'stateless-member-gets-request': 'joinerIsCutOff',
+  'stateless-member-learns-members': 'joinerIsCutOff',
+  'stateless-member-notified': 'joinerIsRemoved',
+  'store-loads-member-list': 'storeHasOldConfiguration',
+  'time-repair-loses-store': 'restartDuringRepair',
+} as const;
 
-export type MarkName = (typeof markNames)[number];
+export type MarkName = keyof typeof scenarioOfMark;
+export const markNames = Object.keys(scenarioOfMark) as MarkName[];
 
 export function listMissedMarks(reached: ReadonlySet<string>): MarkName[] {
   return markNames.filter((name) => !reached.has(name));

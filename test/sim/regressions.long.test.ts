@@ -2,7 +2,7 @@ import t from 'tap';
 import { detectAsRecorded } from './mutants/detect.js';
 import { regressions } from './mutants/regressions.js';
 
-// seeds.long.test.ts shows that the same runs pass without the mutants.
+// scenarios.long.test.ts shows that the same runs pass without the mutants.
 for (const regression of regressions) {
   t.test(`detects the bug that ${regression.about}`, async (t) => {
     const detection = await detectAsRecorded(regression);

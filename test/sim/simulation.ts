@@ -96,6 +96,8 @@ export interface Outcome {
   readonly codes: ReadonlyMap<string, number>;
   /** The coverage marks that the run reached. */
   readonly marks: ReadonlySet<string>;
+  /** The marks among them that were reached during the scenario. */
+  readonly scenarioMarks: ReadonlySet<string>;
   /** The events, if tracing was requested. */
   readonly trace: readonly string[];
 }
@@ -119,15 +121,14 @@ const shardCheckSteps = 10;
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;
-  const marks = new Set<string>();
-  observeMarks((name) => marks.add(name));
+  observeMarks((name) => simulation.noteMark(name));
   try {
     await simulation.run();
   } catch (error) {
     failure = { kind: classifyFailure(error), problem: inspect(error) };
   }
   observeMarks(null);
-  return simulation.outcome(failure, marks);
+  return simulation.outcome(failure);
 }
 
 class Simulation {
@@ -154,6 +155,9 @@ class Simulation {
   readonly #steps: number;
   readonly #hash = createHash('sha256');
   readonly #trace: string[] = [];
+  readonly #marks = new Set<string>();
+  /** Null until the scenario begins. */
+  #scenarioMarks: Set<string> | null = null;
   #broken: Error | null = null;
 
   constructor(seed: number, options: SimulationOptions) {
@@ -209,11 +213,17 @@ class Simulation {
     await this.#verify();
     this.#clocks.observe();
     const { focus, scenario = focus === undefined ? chooseScenario(this.#seed) : undefined } = this.#options;
-    if (scenario !== undefined) await runScenario(this.#cluster, scenario, this.#seed);
+    this.#scenarioMarks = new Set();
+    if (scenario !== undefined) await runScenario(this.#cluster, scenario, this.#seed, this.#scenarioMarks);
     this.#observe(true);
   }
 
-  outcome(failure: Outcome['failure'], marks: Outcome['marks']): Outcome {
+  noteMark(name: string): void {
+    this.#marks.add(name);
+    this.#scenarioMarks?.add(name);
+  }
+
+  outcome(failure: Outcome['failure']): Outcome {
     const { counts, codes } = this.#workload;
     let faults = 0;
     for (const count of this.#faults.counts.values()) faults += count;
@@ -233,7 +243,8 @@ class Simulation {
       },
       faults: this.#faults.counts,
       codes,
-      marks,
+      marks: this.#marks,
+      scenarioMarks: this.#scenarioMarks ?? new Set(),
       trace: this.#trace,
     };
   }

@@ -138,6 +138,6 @@ export const regressions: readonly Regression[] = [
     replace: 'true',
     about: 'placement removes a live voter while another one is down',
     mark: 'change-would-lose-quorum',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, stores: 4, scenario: 'randomAdminRequests' },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'liveVoterIsRemoved' },
   },
 ];

@@ -2,10 +2,28 @@ import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { SafetyError } from '../verdict.js';
-import { expectRecovery, keyspace, orNull, type Stage } from './stage.js';
+import { expectRecovery, findFollowers, keyspace, orNull, type Stage } from './stage.js';
 
 const rounds = 6;
 const requestsPerRound = 4;
+/** Longer than placement takes to notice a killed store, or to remove a replica. */
+const settleMs = 4_000;
+
+/** While one voter is down, an administrator removes another. Placement must refuse to take the quorum. */
+export async function liveVoterIsRemoved(stage: Stage): Promise<void> {
+  const { cluster, admin, kv, shard } = stage;
+  const { clock } = cluster;
+  const [down, live] = findFollowers(stage);
+  down.kill();
+  await clock.advance(settleMs);
+  await clock.resolve(orNull(admin.removeReplica({ shardId: shard.shardId, storeId: live.storeId, wait: false })));
+  await clock.advance(settleMs);
+  if ((await clock.resolve(orNull(kv.set('first', 1)))) === null) {
+    throw new SafetyError(`the removal of a live voter took the quorum of shard ${shard.shardId}`);
+  }
+  down.boot();
+  await expectRecovery(cluster, () => cluster.convergenceProblem());
+}
 
 /**
  * Sends random admin requests, harmful ones too, while as many stores are down as the shard tolerates. No

@@ -10,6 +10,7 @@ import {
   findLeader,
   moveLeader,
   pauseBalancing,
+  repeatUntilReached,
   type Stage,
   waitTimeoutMs,
 } from './stage.js';
@@ -25,19 +26,37 @@ const slowSyncMs = 900;
 /** The crashes must meet a leader that is ahead with different parts of its engine's writes lost. */
 const aheadCrashes = 6;
 const writesAhead = 5;
+/** The first cold value makes a store read ahead for the following ones. */
+const coldKeys = 5;
 
 /** All stores lose power while they sync a large write. The write must survive its retries intact. */
-export async function writesAreTorn({ cluster, kv }: Stage): Promise<void> {
+export async function writesAreTorn(stage: Stage): Promise<void> {
+  const { cluster, kv } = stage;
   const { clock, stores } = cluster;
   for (const machine of stores) machine.slowSyncMs = syncMs;
-  for (let cut = 0; cut < powerCuts; cut++) {
-    const value = String(cut).repeat(valueBytes);
+  let cuts = 0;
+  const cutDuringWrite = async (): Promise<void> => {
+    // A disk that is still busy with an earlier sync would not have begun the write.
+    await clock.advance(10 * syncMs);
+    const value = String(cuts++ % 10).repeat(valueBytes);
     const write = kv.set('large', value);
     await clock.advance(syncMs / 2);
     for (const machine of stores) machine.powerCut();
     for (const machine of stores) machine.boot();
     await clock.resolve(write);
     if ((await clock.resolve(kv.get('large'))).value !== value) throw new SafetyError('a torn write was lost');
+  };
+  while (cuts < powerCuts) await cutDuringWrite();
+  await repeatUntilReached(stage, 'torn-write-truncated', cutDuringWrite);
+}
+
+/** Increments must wait for values that are not cached, on slow disks. Each must count once. */
+export async function valuesAreCold({ cluster, kv }: Stage): Promise<void> {
+  for (const machine of cluster.stores) machine.slowReadMs = syncMs;
+  for (let at = 0; at < coldKeys; at++) {
+    const key = `cold-${at}`;
+    const counts = await cluster.clock.resolve(Promise.all([kv.increment(key), kv.increment(key)]));
+    if (counts.sort().join() !== '1,2') throw new SafetyError(`two increments of ${key} returned ${counts.join()}`);
   }
 }
 

@@ -1,11 +1,12 @@
 import type { SimCluster } from '../cluster.js';
-import { randomAdminRequests } from './admin_scenarios.js';
+import { liveVoterIsRemoved, randomAdminRequests } from './admin_scenarios.js';
 import { cloneMisleadsWitness, oldCopyMeetsLaggard } from './copy_scenarios.js';
 import {
   leaderDiskStalls,
   leaderRunsAhead,
   majorityRunsBehind,
   memberIsDestroyed,
+  valuesAreCold,
   writesAreTorn,
 } from './disk_scenarios.js';
 import {
@@ -16,7 +17,9 @@ import {
   storeHasOldConfiguration,
 } from './member_scenarios.js';
 import { storeLosesPackets } from './network_scenarios.js';
+import { appendsAreDuplicated, laggardCampaigns, leaderIsCutOff, transferIsLost } from './raft_scenarios.js';
 import {
+  boundedReadsSpanSplit,
   mergeWithLostSource,
   moveToHungStore,
   storeMissesSplit,
@@ -30,7 +33,9 @@ import {
   coordinatorStalls,
   frontendCloses,
   locksFromTheFuture,
+  mergeMeetsLocks,
   scanIsOvertaken,
+  splitMeetsLocks,
   transactionsCross,
 } from './transaction_scenarios.js';
 
@@ -42,6 +47,11 @@ import {
  */
 
 const scenarios = {
+  appendsAreDuplicated,
+  laggardCampaigns,
+  leaderIsCutOff,
+  transferIsLost,
+  valuesAreCold,
   writesAreTorn,
   memberIsDestroyed,
   leaderDiskStalls,
@@ -50,6 +60,7 @@ const scenarios = {
   majorityRunsBehind,
   writesBehindSplit,
   storeMissesSplit,
+  boundedReadsSpanSplit,
   repairAfterWrongTime,
   moveToHungStore,
   mergeWithLostSource,
@@ -58,6 +69,8 @@ const scenarios = {
   locksFromTheFuture,
   coordinatorStalls,
   transactionsCross,
+  splitMeetsLocks,
+  mergeMeetsLocks,
   scanIsOvertaken,
   watcherMissesDelete,
   restartDuringRepair,
@@ -68,6 +81,7 @@ const scenarios = {
   joinerIsRemoved,
   memberMissesRemoval,
   storeHasOldConfiguration,
+  liveVoterIsRemoved,
   randomAdminRequests,
   oldCopyMeetsLaggard,
   cloneMisleadsWitness,
@@ -84,7 +98,12 @@ export function chooseScenario(seed: number): ScenarioName | undefined {
 }
 
 /** @throws SafetyError, LivenessError */
-export async function runScenario(cluster: SimCluster, name: ScenarioName, seed: number): Promise<void> {
+export async function runScenario(
+  cluster: SimCluster,
+  name: ScenarioName,
+  seed: number,
+  marks: ReadonlySet<string>,
+): Promise<void> {
   cluster.environment.log(`scripted scenario: ${name}`);
-  await scenarios[name](await createStage(cluster, seed));
+  await scenarios[name](await createStage(cluster, seed, marks));
 }

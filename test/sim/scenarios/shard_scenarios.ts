@@ -1,12 +1,12 @@
 import { must } from '../../../src/base/assert.js';
 import { toError } from '../../../src/base/thrown.js';
-import { replicaOn } from '../../../src/model/shard_rules.js';
 import { SafetyError } from '../verdict.js';
 import { SimClient } from '../workload.js';
 import {
   catchMoment,
   connectRaw,
   expectRecovery,
+  findFollowers,
   moveLeader,
   orNull,
   pauseBalancing,
@@ -15,6 +15,9 @@ import {
   type Stage,
   waitTimeoutMs,
 } from './stage.js';
+
+/** Enough for the client to use every replica that it considers. */
+const boundedReads = 20;
 
 /**
  * Writes are appended to the log after a split, and their responses are lost. The client retries them on the
@@ -48,8 +51,7 @@ export async function storeMissesSplit(stage: Stage): Promise<void> {
   const { clock, net } = cluster;
   await pauseBalancing(stage);
   await moveLeader(cluster, shard, leader);
-  const followers = cluster.stores.filter((one) => one !== leader && replicaOn(shard, one.storeId) !== undefined);
-  const [absent, other] = [must(followers[0], 'a follower'), must(followers[1], 'a second follower')];
+  const [absent, other] = findFollowers(stage);
   absent.kill();
   await clock.resolve(admin.splitShard({ shardId: shard.shardId, splitKey: Buffer.from('m'), wait: true }));
   await clock.resolve(kv.set('second', 1));
@@ -62,6 +64,25 @@ export async function storeMissesSplit(stage: Stage): Promise<void> {
   await expectRecovery(cluster, () => cluster.convergenceProblem());
   await moveLeader(cluster, right, absent);
   if ((await clock.resolve(kv.get('second'))).value !== 1) throw new SafetyError('a write after the split was lost');
+}
+
+/** A replica keeps answering reads with a staleness bound after a split, from the proof that it had before. */
+export async function boundedReadsSpanSplit(stage: Stage): Promise<void> {
+  const { cluster, client } = stage;
+  const { clock } = cluster;
+  const skerry = await clock.resolve(connectRaw(client));
+  await clock.resolve(skerry.set('a', 'written'));
+  const readRepeatedly = async (): Promise<void> => {
+    for (let read = 0; read < boundedReads; read++) {
+      const entry = await clock.resolve(skerry.get('a', { maxStaleness: 2 * waitTimeoutMs }));
+      if (entry === null) throw new SafetyError('a read missed a write that was older than its bound');
+      await clock.advance(10);
+    }
+  };
+  await clock.advance(2 * waitTimeoutMs);
+  await readRepeatedly();
+  await splitInTwo(stage);
+  await readRepeatedly();
 }
 
 /** Moves a replica to a store that has just hung permanently. The move must not block its shard. */

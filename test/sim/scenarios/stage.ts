@@ -4,6 +4,7 @@ import { type AdminClient, connect, type Kv, SkerryClient, SkerryError } from '.
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import type { SimCluster } from '../cluster.js';
+import type { MarkName } from '../marks.js';
 import { LivenessError } from '../verdict.js';
 import { SimClient } from '../workload.js';
 
@@ -14,6 +15,8 @@ const clientNumber = 9_000;
 export const waitTimeoutMs = 20_000;
 /** Shorter than an operation of the simulated disk or engine. */
 const momentMs = 0.04;
+/** An attempt that succeeds half of the time fails this often in a row once in a billion runs. */
+const attemptsMax = 30;
 
 /** What a scenario starts with. */
 export interface Stage {
@@ -25,9 +28,11 @@ export interface Stage {
   /** The keyspace's only shard, and the machine that leads it. */
   readonly shard: Shard;
   readonly leader: StoreMachine;
+  /** The coverage marks that the scenario has reached so far. */
+  readonly marks: ReadonlySet<string>;
 }
 
-export async function createStage(cluster: SimCluster, seed: number): Promise<Stage> {
+export async function createStage(cluster: SimCluster, seed: number, marks: ReadonlySet<string>): Promise<Stage> {
   const { clock, environment } = cluster;
   await cluster.createKeyspace(keyspace, { splitKeys: [], replicas: 3 });
   const admin = await clock.resolve(cluster.admin());
@@ -36,11 +41,17 @@ export async function createStage(cluster: SimCluster, seed: number): Promise<St
   await clock.resolve(kv.set('first', 0));
   const shard = must(cluster.shards().at(-1), 'the shard of the latest keyspace');
   await clock.until(() => findLeader(cluster, shard.shardId) !== undefined, 'the shard has a leader');
-  return { seed, cluster, admin, client, kv, shard, leader: must(findLeader(cluster, shard.shardId), 'its leader') };
+  const leader = must(findLeader(cluster, shard.shardId), 'its leader');
+  return { seed, cluster, admin, client, kv, shard, leader, marks };
 }
 
 export function findLeader(cluster: SimCluster, shardId: number): StoreMachine | undefined {
   return cluster.stores.find(({ store }) => store?.multi.group(shardId)?.isLeader() === true);
+}
+
+export function findFollowers({ cluster, shard, leader }: Stage): [StoreMachine, StoreMachine] {
+  const [first, second] = cluster.stores.filter((one) => one !== leader && replicaOn(shard, one.storeId) !== undefined);
+  return [must(first, 'a follower'), must(second, 'another follower')];
 }
 
 export function connectRaw(client: SimClient): Promise<SkerryClient> {
@@ -111,6 +122,18 @@ export async function expectRecovery(
   for (let problem = findProblem(); problem !== null; problem = findProblem()) {
     if (clock.nowMs >= until) throw new LivenessError(`after ${timeoutMs} ms, ${problem}`);
     await clock.advance(100);
+  }
+}
+
+/** Repeats a step whose effect depends on a random delay or tear, until it has reached the mark. */
+export async function repeatUntilReached(
+  { marks }: Stage,
+  mark: MarkName,
+  step: (attempt: number) => Promise<void>,
+): Promise<void> {
+  for (let attempt = 0; !marks.has(mark); attempt++) {
+    if (attempt === attemptsMax) throw new LivenessError(`${attemptsMax} attempts did not reach ${mark}`);
+    await step(attempt);
   }
 }
 

@@ -97,6 +97,27 @@ export async function locksFromTheFuture(stage: Stage): Promise<void> {
   await expectCommitted(stage);
 }
 
+/** A shard splits while a stalled coordinator holds a lock in its upper half. The new shard must resolve it. */
+export async function splitMeetsLocks(stage: Stage): Promise<void> {
+  const { cluster, admin } = stage;
+  await pauseBalancing(stage);
+  const { left, right } = await splitInTwo(stage);
+  (await runUntilCommitted(stage, [left, right])).stall(2 * transactionMsMax);
+  await cluster.clock.resolve(admin.splitShard({ shardId: right.shardId, splitKey: Buffer.from('t'), wait: true }));
+  await expectCommitted(stage);
+}
+
+/** A shard is merged away while a stalled coordinator holds a lock in it. The target must resolve it. */
+export async function mergeMeetsLocks(stage: Stage): Promise<void> {
+  const { cluster, admin, leader } = stage;
+  await pauseBalancing(stage);
+  const { left, right } = await splitInTwo(stage);
+  for (const shard of [left, right]) await moveLeader(cluster, shard, leader);
+  (await runUntilCommitted(stage, [left, right])).stall(2 * transactionMsMax);
+  await cluster.clock.resolve(admin.mergeShards({ shardId: right.shardId, targetShardId: left.shardId, wait: true }));
+  await expectCommitted(stage);
+}
+
 /** A frontend shuts down directly after a cross-shard write. Its locks must not be left to the sweeper. */
 export async function frontendCloses(stage: Stage): Promise<void> {
   const { cluster, client } = stage;

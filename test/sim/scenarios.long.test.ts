@@ -1,0 +1,34 @@
+import t from 'tap';
+import { markNames, scenarioOfMark } from './marks.js';
+import { regressions } from './mutants/regressions.js';
+import { toArguments } from './run_arguments.js';
+import { type ScenarioName, scenarioNames } from './scenarios/scenarios.js';
+import { simulate } from './simulation.js';
+
+const [first = 1, last = first] = (process.env['SEEDS'] ?? '1').split('..').map(Number);
+const selected = process.env['SCENARIO'];
+const names = scenarioNames.filter((name) => selected === undefined || name === selected);
+if (names.length === 0) throw new Error(`SCENARIO must be one of ${scenarioNames.join(', ')}`);
+if (!(first <= last)) throw new Error('SEEDS must be a number, or a range such as 1..20');
+
+const scenarioOf: Record<string, ScenarioName> = scenarioOfMark;
+
+/** Returns the marks that are assigned to a scenario, and those at the fixes of the bugs that it detects. */
+function listMarks(scenario: ScenarioName): string[] {
+  const fixes = regressions.filter(({ foundBy }) => 'seed' in foundBy && foundBy.scenario === scenario);
+  return [...markNames.filter((mark) => scenarioOf[mark] === scenario), ...fixes.map(({ mark }) => mark)];
+}
+
+for (const scenario of names) {
+  t.test(`the scenario ${scenario} passes, and reaches its coverage marks`, async (t) => {
+    // A move needs a store without a replica.
+    const stores = scenario === 'moveToHungStore' || scenario === 'randomAdminRequests' ? 4 : 3;
+    const options = { focus: 'calm', steps: 1, stores, scenario } as const;
+    for (let seed = first; seed <= last; seed++) {
+      const { failure, scenarioMarks } = await simulate(seed, options);
+      const missed = listMarks(scenario).filter((mark) => !scenarioMarks.has(mark));
+      const command = `npm run sim -- --seed ${seed} ${toArguments(options).join(' ')}`;
+      t.strictSame({ failure, missed }, { failure: null, missed: [] }, command);
+    }
+  });
+}
