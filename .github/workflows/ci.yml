@@ -23,7 +23,7 @@ jobs:
         # The oldest version that the linters support, and the recommended one.
         node: ['20.19', '24']
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           # The compatibility tests build the releases from the history.
           fetch-depth: 0
@@ -31,7 +31,10 @@ jobs:
         with:
           node: ${{ matrix.node }}
       # Power cuts and partitions need root.
-      - run: sudo env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 .ci/run
+      - run: sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 .ci/run
+        env:
+          # The development engine runs only on Node.js 20, so only the other job tests it.
+          EXPECTED_SKIPS: its binary crashes under Node.js 24
 
   quick:
     name: npm test on ${{ matrix.name }}
@@ -45,8 +48,8 @@ jobs:
           - { name: arm64, runner: ubuntu-24.04-arm, node: '24' }
           - { name: macOS, runner: macos-15, node: '24' }
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: ${{ matrix.node }}
       - if: runner.os == 'Linux'

@@ -37,7 +37,7 @@ jobs:
             random,
           ]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           # The compatibility tests build the releases from the history.
           fetch-depth: 0
@@ -47,7 +47,9 @@ jobs:
       # Each run takes the next 500 seeds. Power cuts and partitions need root.
       - run: |
           seed=${SEED_INPUT:-$((GITHUB_RUN_NUMBER * 500 + 1))}
-          sudo env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 "NIGHTLY_SEED=$seed" .ci/nightly "$PART"
+          sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 "NIGHTLY_SEED=$seed" .ci/nightly "$PART"
         env:
+          # The development engine runs only on Node.js 20, so the part `tools` skips one test.
+          EXPECTED_SKIPS: its binary crashes under Node.js 24
           PART: ${{ matrix.part }}
           SEED_INPUT: ${{ inputs.seed }}

@@ -84,6 +84,15 @@ t.test('with FAIL_ON_SKIP, a skipped installation fails the run', async (t) => {
   t.strictSame([status, lines.at(-1)], [1, '112 passed, 1 failed']);
 });
 
+t.test('with FAIL_ON_SKIP, an expected skip is listed, and only the others fail the run', async (t) => {
+  const command = 'FAIL_ON_SKIP=1 EXPECTED_SKIPS="no binary" .ci/run';
+  const long = `echo "SKIPPED: engine: no binary here"; ${passing.long}`;
+  const { status, lines } = runCi(t, { long }, command);
+  t.strictSame([status, ...lines.slice(-3)], [0, 'SKIPPED: engine: no binary here', '', '112 passed, 0 failed']);
+  const other = runCi(t, { long, tools: 'echo "SKIPPED: helm"' }, command);
+  t.strictSame([other.status, other.lines.at(-1)], [1, '112 passed, 1 failed']);
+});
+
 t.test('CI runs all rounds of the quick tests', async (t) => {
   t.equal(runCi(t, { test: `[ "$ALL_ROUNDS" = 1 ] && ${passing.test}` }).lines.at(-1), '112 passed, 0 failed');
 });

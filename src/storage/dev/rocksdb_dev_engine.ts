@@ -65,12 +65,17 @@ const packageName: string = 'rocksdb';
 /** Under Node.js 22 and 24, loading the package's binary aborts with std::bad_alloc. */
 const newestNodeOnLinux = 20;
 
+/** Returns why the package must not be loaded under this version of Node.js, or null. */
+export function findNodeObstacle(): string | null {
+  const isTooNew = process.platform === 'linux' && Number.parseInt(process.versions.node) > newestNodeOnLinux;
+  return isTooNew ? `its binary crashes under Node.js ${process.versions.node}; use ${newestNodeOnLinux}` : null;
+}
+
 /** Loads the package. Throws EngineError `unsupported` if it is missing or has no binary for this system. */
 export async function loadDevBinding(name = packageName): Promise<DevModule> {
   try {
-    if (process.platform === 'linux' && Number.parseInt(process.versions.node) > newestNodeOnLinux) {
-      throw new Error(`its binary crashes under Node.js ${process.versions.node}; use ${newestNodeOnLinux}`);
-    }
+    const obstacle = findNodeObstacle();
+    if (obstacle !== null) throw new Error(obstacle);
     const module = (await import(name)) as { default: DevModule };
     return module.default;
   } catch (error) {

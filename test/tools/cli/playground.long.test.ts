@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { findNodeObstacle } from '../../../src/storage/dev/rocksdb_dev_engine.js';
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
 import { freePorts, releasePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
@@ -89,8 +90,8 @@ t.test(
   },
 );
 
-// The development engine has no binary for newer versions on Linux.
-const noDevEngine = process.platform === 'linux' && Number.parseInt(process.versions.node) > 20 && 'needs Node.js 20';
+const obstacle = findNodeObstacle();
+const noDevEngine = obstacle !== null && `THE DEVELOPMENT ENGINE IS NOT TESTED: ${obstacle}`;
 
 t.test('where the default engine has no binary, a playground uses another one', { skip: noDevEngine }, async (t) => {
   const dataDir = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
