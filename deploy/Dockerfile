@@ -15,8 +15,7 @@ RUN npm run build:product
 FROM node:24-bookworm-slim AS dependencies
 WORKDIR /app
 COPY package.json package-lock.json .npmrc ./
-# The development engine does not run under this Node.js.
-RUN npm ci --omit=dev --ignore-scripts && rm -rf node_modules/rocksdb
+RUN npm ci --omit=dev --ignore-scripts
 
 # This image has a compiler and the headers of Node.js. On arm64 the script leaves an empty directory.
 FROM node:24-bookworm AS accelerator

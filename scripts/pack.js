@@ -3,7 +3,7 @@
 //   skerry-client   the client and its adapters, without dependencies
 //   skerry          the client, servers, command-line tool and test helpers
 // Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also
-// builds a complete skerry package, but that one has source maps and installs the development engine.
+// builds a complete skerry package, but that one has source maps.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -85,6 +85,8 @@ ${whole.license}. \`${wireCopy}\` is a part of \`@bufbuild/protobuf\`: Apache-2.
 `;
 }
 
+const withoutDevEngine = (peers) => Object.fromEntries(Object.entries(peers).filter(([name]) => name !== 'rocksdb'));
+
 function makeClient(directory) {
   for (const path of clientFiles) {
     for (const file of [path, typesOf(path)]) {
@@ -113,8 +115,8 @@ function makeClient(directory) {
       './internal/*': { types: './dist/*.d.ts', default: './dist/*.js' },
       './package.json': './package.json',
     },
-    peerDependencies: whole.peerDependencies,
-    peerDependenciesMeta: whole.peerDependenciesMeta,
+    peerDependencies: withoutDevEngine(whole.peerDependencies),
+    peerDependenciesMeta: withoutDevEngine(whole.peerDependenciesMeta),
   };
 }
 
@@ -126,7 +128,6 @@ function makeServers(directory) {
     cpSync(path, join(directory, path), { recursive: true });
   }
   const { description, main, types, exports, bin, dependencies } = whole;
-  const { rocksdb, ...bindings } = whole.optionalDependencies;
   return {
     description,
     main,
@@ -137,10 +138,9 @@ function makeServers(directory) {
     scripts: { postinstall: whole.scripts.postinstall },
     dependencies,
     // Each production binding installs only on some platforms and versions of Node.js.
-    optionalDependencies: bindings,
-    // The development engine is optional, because it is 43 MB and few users need it.
-    peerDependencies: { ...whole.peerDependencies, rocksdb },
-    peerDependenciesMeta: { ...whole.peerDependenciesMeta, rocksdb: { optional: true } },
+    optionalDependencies: whole.optionalDependencies,
+    peerDependencies: whole.peerDependencies,
+    peerDependenciesMeta: whole.peerDependenciesMeta,
   };
 }
 

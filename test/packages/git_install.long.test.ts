@@ -58,6 +58,7 @@ t.test('an install from a git URL runs the playground and the examples of the RE
   t.equal(isAccelerated, existsSync(join(packageRoot, addon)), 'it has the accelerator where a clone has it');
   t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
   t.notOk(existsSync(join(directory, 'node_modules/@aws-sdk')));
+  t.notOk(existsSync(join(directory, 'node_modules/rocksdb')));
   const loadS3 = `const { loadS3 } = await import('./node_modules/skerry/dist/src/tools/backup/s3_client.js');
     const { client } = await loadS3({ endpoint: 'http://127.0.0.1:1', region: 'north' });
     console.log(await client.config.region());`;

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import t from 'tap';
@@ -57,6 +57,15 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
   const run = (t: Test, [program = '', ...args]: readonly string[], placement = ''): Promise<string> =>
     projects.succeeds(t, directory, program, args, { SKERRY_PLACEMENT: placement, NO_COLOR: '1' });
   writeExamples(directory);
+
+  await t.test('the tarball pins grpc-js, and does not install the development engine', async (t) => {
+    const read = (name: string): { version: string; dependencies: Record<string, string> } =>
+      JSON.parse(readFileSync(join(directory, 'node_modules', name, 'package.json'), 'utf8')) as ReturnType<
+        typeof read
+      >;
+    t.equal(read('skerry').dependencies['@grpc/grpc-js'], read('@grpc/grpc-js').version);
+    t.notOk(existsSync(join(directory, 'node_modules/rocksdb')));
+  });
 
   await t.test('npm installs the tarball of skerry alone, and the playground runs', async (t) => {
     t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));

@@ -29,9 +29,9 @@ interface SessionTuning {
  * messages, and rejects compressed messages. grpc-js has no options for this (`grpc-node.flow_control_window`
  * applies to clients), and with the HTTP/2 default of 64 KiB a large frame would stall waiting for credit.
  *
- * The HTTP/2 servers are private to grpc-js, so they are accessed defensively. Returns false if they are not
- * found, in which case the server runs without these settings. Call this after creating a connection
- * injector.
+ * This file reads private fields of grpc-js, so package.json pins its version, and grpc_internals.test.ts
+ * checks the fields. Returns false if an override has installed a version without them, in which case the
+ * server runs without these settings. Call this after creating a connection injector.
  */
 export function tuneSessions(server: Server, { guard, labelCall, streamingPaths, onSession }: SessionTuning): boolean {
   const unfinished = new UnfinishedBytes(unfinishedBytesMax);
