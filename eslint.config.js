@@ -43,14 +43,24 @@ const noGlobals = [
 const message = 'Fake timers replace this: use a Runtime, src/base/real_time.ts or src/base/microtask.ts.';
 const timerNames = ['Timeout', 'Interval', 'Immediate'].flatMap((kind) => [`set${kind}`, `clear${kind}`]);
 const fakedNames = [...timerNames, 'queueMicrotask', 'performance'];
-const fakedSyntax = [
+const realDateSelectors = [
   "MemberExpression[object.name='Date'][property.name='now']",
   ":matches(NewExpression[arguments.length=0], CallExpression)[callee.name='Date']",
+];
+const fakedSyntax = [
+  ...realDateSelectors,
   "MemberExpression[object.name='process'][property.name=/^(nextTick|hrtime)$/]",
   `MemberExpression[object.name=/^global(This)?$/][property.name=/^(Date|${fakedNames.join('|')})$/]`,
   'ImportDeclaration[source.value=/^(node:)?timers/]',
   'ImportSpecifier[imported.name=/^(performance|nextTick|hrtime|nodeRuntime)$/]',
 ].map((selector) => ({ selector, message }));
+const storageClockMessage = 'The storage thread receives its time as a StorageClock.';
+const storageClockSyntax = [
+  ...realDateSelectors,
+  "MemberExpression[object.name='process'][property.name=/^(hrtime|uptime)$/]",
+  'MemberExpression[object.name=/^global(This)?$/][property.name=/^(Date|performance)$/]',
+  'ImportDeclaration[source.value=/perf_hooks$|real_time|node_runtime/]',
+].map((selector) => ({ selector, message: storageClockMessage }));
 /** Code that only runs in a process of its own, or in a browser. All other code may run in a user's test. */
 const ownProcessFiles = [
   'src/tools/cli/*.ts',
@@ -230,6 +240,18 @@ export default tseslint.config(
         'error',
         ...noGlobals.filter((g) => g.name === 'console'),
         ...fakedNames.map((name) => ({ name, message })),
+      ],
+    },
+  },
+  {
+    files: ['src/storage/rocksdb/**/*.ts'],
+    ignores: ['src/storage/rocksdb/storage_clock.ts'],
+    rules: {
+      'no-restricted-syntax': ['error', ...storageClockSyntax],
+      'no-restricted-globals': [
+        'error',
+        ...noGlobals.filter((g) => g.name === 'console'),
+        { name: 'performance', message: storageClockMessage },
       ],
     },
   },

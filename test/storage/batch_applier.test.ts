@@ -9,6 +9,7 @@ import { deleteRangePointsMax } from '../../src/storage/limits.js';
 import { OpBatch, RowSlabs } from '../../src/storage/op_batch.js';
 import { EmptySpans } from '../../src/storage/empty_spans.js';
 import { RangeReader, toSizeSource } from '../../src/storage/rocksdb/rocksdb_reader.js';
+import { createClock } from '../../src/storage/rocksdb/storage_clock.js';
 import { SizeMap } from '../../src/storage/size_map.js';
 import { loadTestedBinding } from './tested_binding.js';
 import { wrapDatabase } from './wrapped_database.js';
@@ -74,9 +75,10 @@ function crashingAt(n: number, db: Database): Database {
 }
 
 function applierOf(db: Database, stretches = new EmptySpans()): BatchApplier {
-  const reader = new RangeReader(db, stretches, () => 0);
-  const sizes = new SizeMap(toSizeSource(db, reader));
-  return new BatchApplier(db, sizes, stretches);
+  const clock = createClock('stepped');
+  const reader = new RangeReader(db, stretches, clock.nowMs);
+  const sizes = new SizeMap(toSizeSource(db, reader, clock));
+  return new BatchApplier(db, sizes, stretches, clock);
 }
 
 function fill(db: Database): void {

@@ -13,6 +13,7 @@ import { runJob } from '../../src/storage/rocksdb/reader_jobs.js';
 import { ReaderPool, type TaskSource } from '../../src/storage/rocksdb/reader_pool.js';
 import { type CursorOptions, DatabaseError, type RowCursor } from '../../src/storage/rocksdb/rocksdb_binding.js';
 import { unpackBuffers } from '../../src/storage/rocksdb/rocksdb_protocol.js';
+import { createClock } from '../../src/storage/rocksdb/storage_clock.js';
 import { all, bytes } from './contract_support.js';
 
 /** A database with a slow disk, whose reader threads run when the test says so. */
@@ -24,8 +25,9 @@ class Bench {
     prepare: () => true,
     add: (kind: string, source: TaskSource) => void this.#sources.push({ kind, source }),
   };
-  readonly #gets = new PointReads(this, this.#pool, 0);
-  readonly #scans = new LiveScans(this, this.spans, this.#pool, 0);
+  readonly #clock = createClock('stepped');
+  readonly #gets = new PointReads(this, this.#pool, 0, this.#clock);
+  readonly #scans = new LiveScans(this, this.spans, this.#pool, 0, this.#clock);
 
   constructor(keys: string) {
     for (const key of keys) this.put(key, 'old');
@@ -108,7 +110,7 @@ class Bench {
     return () => {
       const results = tasks.map(({ job }) => {
         try {
-          return runJob(this, job);
+          return runJob(this, job, this.#clock);
         } catch (error) {
           if (error instanceof DatabaseError) return error;
           throw error;
@@ -167,8 +169,6 @@ t.test('a page from the middle of a batch with a range delete is read again', as
 
 for (const reverse of [false, true]) {
   t.test(`a page is read again if a span that it skipped gets a row, reverse: ${String(reverse)}`, async (t) => {
-    // A scan ends its page early after a slow step, which a pause of this process would look like.
-    t.capture(performance, 'now', () => 0);
     const db = new Bench('m');
     db.spans.noteRange(bytes('a'), bytes('f'));
     db.spans.noteRange(bytes('t'), bytes('z'));
@@ -202,8 +202,14 @@ t.test('a disk counts as slow after several slow reads, not after one pause, and
 t.test('slow gets wait for the first reader, and are served if it cannot start', async (t) => {
   const db = new Bench('ab');
   const thread = new EventEmitter();
-  const pool = new ReaderPool({ binding: 'nxtedition', handle: 0n }, db, () => thread as unknown as Worker);
-  const gets = new PointReads(db, pool, 0);
+  const clock = createClock('stepped');
+  const pool = new ReaderPool(
+    { binding: 'nxtedition', handle: 0n, clock: 'stepped' },
+    db,
+    clock,
+    () => thread as unknown as Worker,
+  );
+  const gets = new PointReads(db, pool, 0, clock);
   const read = (): Promise<string> =>
     new Promise((resolve) =>
       gets.read([{ keys: ['a', 'b', 'c'].map(bytes), bytesMax: 100, done: (found) => resolve(String(found)) }]),

@@ -7,8 +7,8 @@ import type { Fixture } from './contract_support.js';
 import { testedBinding } from './tested_binding.js';
 
 /**
- * Each test has its own database. A scan that is slow to skip rows that an earlier test deleted may end its
- * page early, whereas the tests of the contract expect whole pages.
+ * Each test has its own database. Its clock is stepped, because a scan ends its page early after a slow
+ * step, whereas the tests of the contract expect whole pages.
  */
 export async function openRocksdbFixture(
   accelerator: boolean,
@@ -19,7 +19,15 @@ export async function openRocksdbFixture(
     throw error;
   };
   const open = (): Promise<Engine> =>
-    openRocksdbEngine({ binding: testedBinding, path, cacheBytes: 8 << 20, accelerator, alwaysUsesReaders, onFatal });
+    openRocksdbEngine({
+      binding: testedBinding,
+      path,
+      cacheBytes: 8 << 20,
+      accelerator,
+      alwaysUsesReaders,
+      clock: 'stepped',
+      onFatal,
+    });
   let engine = await open();
   return {
     path,

@@ -153,6 +153,14 @@ t.test('code that runs in the process of a user cannot use what fake timers repl
   }
 });
 
+t.test('the storage thread reads the real clock in only one file', async (t) => {
+  const calls = ['performance.now', 'Date.now', 'new Date', 'process.hrtime.bigint', 'globalThis.performance.now'];
+  for (const code of [...calls.map((name) => `${name}();`), "import { performance } from 'node:perf_hooks';"]) {
+    t.equal(broken('src/storage/rocksdb/live_scans.ts', code).length, 1, code);
+    t.strictSame(broken('src/storage/rocksdb/storage_clock.ts', code), [], code);
+  }
+});
+
 t.test('tests cannot use the assertions that accept a wrong value', async (t) => {
   const loose = [
     'same(a, b)',

@@ -428,7 +428,7 @@ void reservePage(string& out, size_t rowBytes, size_t limit, size_t maxBytes) {
   out.reserve(std::min(rows * (rowBytes + rowBytes / 8 + framingBytes), reservedBytesMax));
 }
 
-/** The same clock as readClockMs() in src/storage/rocksdb/read_clock.ts. */
+/** The same clock as readRealMs() in src/storage/rocksdb/storage_clock.ts. */
 std::chrono::nanoseconds readClock() {
   struct Schedstat {
     const int file = open("/proc/thread-self/schedstat", O_RDONLY | O_CLOEXEC);

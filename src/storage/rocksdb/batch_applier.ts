@@ -6,6 +6,7 @@ import { deleteRangePointsMax, mergedBatchBytesMax } from '../limits.js';
 import { deleteRangeOp, putOp, visitAll, visitNewest } from '../op_batch.js';
 import { redoKey, rowBounds } from '../keys.js';
 import { RangeReader } from './rocksdb_reader.js';
+import type { StorageClock } from './storage_clock.js';
 import type { SizeMap } from '../size_map.js';
 
 /**
@@ -39,11 +40,11 @@ export class BatchApplier {
   largeRanges = 0;
   #batchBytes = 0;
 
-  constructor(db: Database, sizes: SizeMap, emptySpans: EmptySpans) {
+  constructor(db: Database, sizes: SizeMap, emptySpans: EmptySpans, clock: StorageClock) {
     this.#db = db;
     this.#sizes = sizes;
     this.#emptySpans = emptySpans;
-    this.#reader = new RangeReader(db, emptySpans, () => performance.now());
+    this.#reader = new RangeReader(db, emptySpans, clock.nowMs);
     this.#batch = db.newBatch();
   }
 

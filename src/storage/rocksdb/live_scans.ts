@@ -4,13 +4,13 @@ import type { EmptySpans, ScanProgress } from '../empty_spans.js';
 import type { RangeScan } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
 import { deleteRangeOp } from '../op_batch.js';
-import { readClockMs } from './read_clock.js';
 import { ReadLatency } from './read_latency.js';
 import { formatPage, fromKeyName, type PageFormat, type ReaderResult, toKeyName } from './reader_jobs.js';
 import type { ReaderPool, ReaderTask } from './reader_pool.js';
 import type { CursorOptions, Database, RowCursor } from './rocksdb_binding.js';
 import { type StorageReply, toEncodedReply } from './rocksdb_protocol.js';
 import { RangeReader } from './rocksdb_reader.js';
+import type { StorageClock } from './storage_clock.js';
 
 export interface ScanResult {
   readonly reply: Omit<StorageReply, 'id'>;
@@ -51,6 +51,7 @@ export class LiveScans {
   readonly #db: ScanDatabase;
   readonly #emptySpans: EmptySpans;
   readonly #pool: Pick<ReaderPool, 'prepare' | 'add'>;
+  readonly #clock: StorageClock;
   readonly #latency: ReadLatency;
   /** Reads on the storage thread. Its seeks show when the disk becomes slow. */
   readonly reader: RangeReader;
@@ -59,12 +60,19 @@ export class LiveScans {
   /** The scans that are skipping many tombstones, and the scans queued behind them. */
   readonly #paused: { readonly scan: PendingScan; readonly progress: ScanProgress }[] = [];
 
-  constructor(db: ScanDatabase, emptySpans: EmptySpans, pool: Pick<ReaderPool, 'prepare' | 'add'>, slowMs: number) {
+  constructor(
+    db: ScanDatabase,
+    emptySpans: EmptySpans,
+    pool: Pick<ReaderPool, 'prepare' | 'add'>,
+    slowMs: number,
+    clock: StorageClock,
+  ) {
     this.#db = db;
+    this.#clock = clock;
     this.#emptySpans = emptySpans;
     this.#pool = pool;
     this.#latency = new ReadLatency(slowMs);
-    this.reader = new RangeReader({ openCursor: this.#openCursor }, emptySpans, () => performance.now());
+    this.reader = new RangeReader({ openCursor: this.#openCursor }, emptySpans, clock.nowMs);
   }
 
   /** True if beforeWrite() must be called for each operation. */
@@ -79,14 +87,14 @@ export class LiveScans {
 
   /** Opens a cursor for the storage thread, and measures its seek. */
   readonly #openCursor = (options: CursorOptions): RowCursor => {
-    const beganMs = readClockMs();
+    const beganMs = this.#clock.readMs();
     const cursor = this.#db.openCursor(options);
     let isFirst = true;
     return {
       read: (rowsMax) => {
         const rows = cursor.read(rowsMax);
         // A range without rows often needs no block, and says little about the disk.
-        if (isFirst && rows.rows.length > 0) this.#latency.record(readClockMs() - beganMs, 1);
+        if (isFirst && rows.rows.length > 0) this.#latency.record(this.#clock.readMs() - beganMs, 1);
         isFirst = false;
         return rows;
       },

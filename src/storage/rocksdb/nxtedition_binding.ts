@@ -24,6 +24,7 @@ import {
   type ViewCursor,
   withDefaults,
 } from './rocksdb_binding.js';
+import { readFileClockMs } from './storage_clock.js';
 
 /**
  * Implements RocksdbBinding with @nxtedition/rocksdb. The adapter supplies what that package lacks:
@@ -49,7 +50,7 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
         infoLogLevel: 'warn' as const,
         ...(compression ? ({ compaction: 'level', memtableMemoryBudget } as const) : {}),
       };
-      const trimLogs = (): void => trimInfoLogs(path, Date.now());
+      const trimLogs = (): void => trimInfoLogs(path, readFileClockMs());
       // An attempt that fails starts a new log too.
       await callAsync((done) => native.db_open(db, options, done))
         .catch(rethrow)

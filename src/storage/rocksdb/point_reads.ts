@@ -5,12 +5,12 @@ import type { Accelerator } from '../accelerator/accelerator.js';
 import { EngineError } from '../engine.js';
 import { getProbeShare, inlineGetKeysMax, readerJobKeysMax, readerThreadsMax, readBytesPerMs } from '../limits.js';
 import { deleteRangeOp } from '../op_batch.js';
-import { readClockMs } from './read_clock.js';
 import { ReadLatency } from './read_latency.js';
 import { type KeyName, type ReaderResult, toKeyName } from './reader_jobs.js';
 import type { ReaderPool, ReaderTask } from './reader_pool.js';
 import type { Database } from './rocksdb_binding.js';
 import { unpackBuffers } from './rocksdb_protocol.js';
+import type { StorageClock } from './storage_clock.js';
 
 type Value = Buffer | null | undefined;
 type PointDatabase = Pick<Database, 'getMany' | 'hidesRows' | 'accelerator'>;
@@ -55,13 +55,15 @@ interface Lookup {
 export class PointReads {
   readonly #db: PointDatabase;
   readonly #pool: Pick<ReaderPool, 'prepare' | 'add'>;
+  readonly #clock: StorageClock;
   readonly #latency: ReadLatency;
   /** The lookups that wait for a reader thread. */
   readonly #waiting = new Map<KeyName, Lookup[]>();
   #nextProbeMs = 0;
 
-  constructor(db: PointDatabase, pool: Pick<ReaderPool, 'prepare' | 'add'>, slowMs: number) {
+  constructor(db: PointDatabase, pool: Pick<ReaderPool, 'prepare' | 'add'>, slowMs: number, clock: StorageClock) {
     this.#db = db;
+    this.#clock = clock;
     this.#pool = pool;
     this.#latency = new ReadLatency(slowMs);
   }
@@ -83,7 +85,7 @@ export class PointReads {
     }
     for (let from = 0; from < lookups.length;) {
       const isSlow = this.#latency.isSlow && (accelerator !== undefined || this.#pool.prepare());
-      if (isSlow && performance.now() < this.#nextProbeMs) {
+      if (isSlow && this.#clock.nowMs() < this.#nextProbeMs) {
         if (accelerator === undefined) this.#handOver(lookups.slice(from));
         else this.#readAccelerated(accelerator, lookups.slice(from));
         return;
@@ -92,7 +94,7 @@ export class PointReads {
       // After a slow call, single keys settle the verdict without a long stall.
       const count = isSlow || (this.#latency.wasSlow && !this.#latency.isSlow) ? 1 : inlineGetKeysMax;
       const tookMs = this.#readInline(lookups.slice(from, from + count));
-      if (isSlow) this.#nextProbeMs = performance.now() + tookMs / getProbeShare;
+      if (isSlow) this.#nextProbeMs = this.#clock.nowMs() + tookMs / getProbeShare;
       from += count;
     }
   }
@@ -111,7 +113,7 @@ export class PointReads {
   #readInline(candidates: readonly Lookup[]): number {
     const lookups = candidates.filter(isWanted);
     if (lookups.length === 0) return 0;
-    const beganMs = readClockMs();
+    const beganMs = this.#clock.readMs();
     let values: Value[];
     try {
       const bytesMax = lookups.reduce((most, { get }) => Math.max(most, get.request.bytesMax - get.bytes), 0);
@@ -119,9 +121,9 @@ export class PointReads {
     } catch (error) {
       if (error instanceof AssertionError) throw error;
       this.#isolateFailure(lookups, toError(error));
-      return readClockMs() - beganMs;
+      return this.#clock.readMs() - beganMs;
     }
-    const tookMs = readClockMs() - beganMs;
+    const tookMs = this.#clock.readMs() - beganMs;
     // A null means that the read has stopped at `bytesMax`.
     if (values.includes(null)) {
       this.#isolateFailure(lookups, null);

@@ -2,9 +2,9 @@ import { type EncodedScan, encodePage } from '../encoded_page.js';
 import type { RangePage, RangeScan } from '../engine.js';
 import { scanStepBytes } from '../limits.js';
 import { measure, PageRows } from '../scan_options.js';
-import { readClockMs } from './read_clock.js';
 import type { DatabaseReader } from './rocksdb_binding.js';
 import { packBuffers, type StorageReply, toEncodedReply } from './rocksdb_protocol.js';
+import type { StorageClock } from './storage_clock.js';
 
 /**
  * A key in a message to or from a reader thread, as a latin1 string. Cloning a Buffer would copy its whole
@@ -46,10 +46,10 @@ export interface ReaderResult extends Pick<StorageReply, 'numbers' | 'packed'> {
 
 const emptyBuffer = Buffer.alloc(0);
 
-export function runJob(db: DatabaseReader, job: ReaderJob): ReaderResult {
+export function runJob(db: DatabaseReader, job: ReaderJob, clock: StorageClock): ReaderResult {
   if (job.kind === 'get') return toGetResult(db.getMany(job.keys.map(fromKeyName), job.bytesMax));
   const options = { ...job.limits, start: fromKeyName(job.start), end: fromKeyName(job.end) };
-  const { rows, more: isFull, seekMs } = readPage(db, options);
+  const { rows, more: isFull, seekMs } = readPage(db, options, clock);
   const more = isFull || job.isPartial;
   const last = rows.at(-1)?.key;
   const scan = { last: last === undefined ? null : toKeyName(last), more, seekMs };
@@ -61,14 +61,18 @@ function toGetResult(values: readonly (Buffer | null | undefined)[]): ReaderResu
 }
 
 /** Reads a page with one cursor, so that its rows are from one point in time. */
-function readPage(db: DatabaseReader, options: RangeScan): RangePage & { readonly seekMs: number } {
+function readPage(
+  db: DatabaseReader,
+  options: RangeScan,
+  clock: StorageClock,
+): RangePage & { readonly seekMs: number } {
   const { start, end, reverse } = options;
   const page = new PageRows(options);
-  const beganMs = readClockMs();
+  const beganMs = clock.readMs();
   const cursor = db.openCursor({ start, end, reverse, values: options.valueBytesMax !== 0, stepBytes: scanStepBytes });
   try {
     let step = cursor.read(1);
-    const seekMs = readClockMs() - beganMs;
+    const seekMs = clock.readMs() - beganMs;
     for (;;) {
       for (let i = 0; i < step.rows.length; i += 2) {
         if (page.isFull) return { rows: page.rows, more: true, seekMs };

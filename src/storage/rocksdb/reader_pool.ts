@@ -5,10 +5,12 @@ import { readerIdleMs, readerScansMax, readerStartsMax, readerThreadsMax, reader
 import type { BindingName } from './load_binding.js';
 import { type ReaderJob, type ReaderResult, runJob } from './reader_jobs.js';
 import { DatabaseError, type DatabaseHandle, type DatabaseReader } from './rocksdb_binding.js';
+import type { ClockKind, StorageClock } from './storage_clock.js';
 
 export interface ReaderSettings {
   readonly binding: BindingName;
   readonly handle: DatabaseHandle;
+  readonly clock: ClockKind;
 }
 
 /** A reader's first message is empty and says that it is ready. Each later one is the result of a job. */
@@ -38,6 +40,7 @@ interface Reader {
 export class ReaderPool {
   readonly #settings: ReaderSettings;
   readonly #db: DatabaseReader;
+  readonly #clock: StorageClock;
   readonly #startThread: typeof startThread;
   /** All threads that have not exited. */
   readonly #readers = new Set<Reader>();
@@ -55,8 +58,9 @@ export class ReaderPool {
   #isClosed = false;
 
   /** `db` serves the tasks that are waiting when no thread can start. */
-  constructor(settings: ReaderSettings, db: DatabaseReader, start = startThread) {
+  constructor(settings: ReaderSettings, db: DatabaseReader, clock: StorageClock, start = startThread) {
     this.#db = db;
+    this.#clock = clock;
     this.#startThread = start;
     this.#settings = settings;
   }
@@ -87,7 +91,7 @@ export class ReaderPool {
   /** Starts another thread if that is allowed. Resolves when it is ready or has failed to start. */
   async start(): Promise<void> {
     if (this.#startingCount >= readerStartsMax || this.#isClosed || this.#readers.size >= readerThreadsMax) return;
-    if (performance.now() < this.#nextStartMs) return;
+    if (this.#clock.nowMs() < this.#nextStartMs) return;
     this.#startingCount++;
     try {
       const reader = await this.#startReader();
@@ -97,7 +101,7 @@ export class ReaderPool {
     } catch (error) {
       // The process has no thread or descriptor to spare. Reads work without more readers, only slower.
       if (!hasCode(error, 'ERR_WORKER_INIT_FAILED')) throw error;
-      this.#nextStartMs = performance.now() + readerIdleMs;
+      this.#nextStartMs = this.#clock.nowMs() + readerIdleMs;
     }
     this.#startingCount--;
     if (this.#hasThreads) this.#dispatch();
@@ -109,7 +113,7 @@ export class ReaderPool {
       if (task.job.kind === 'scan') this.#scansRunning--;
       let result: ReaderResult | Error;
       try {
-        result = runJob(this.#db, task.job);
+        result = runJob(this.#db, task.job, this.#clock);
       } catch (error) {
         if (error instanceof AssertionError) throw error;
         result = toError(error);
@@ -130,7 +134,7 @@ export class ReaderPool {
   #startReader(): Promise<Reader> {
     return new Promise((resolve, reject) => {
       const worker = this.#startThread(this.#settings);
-      const reader: Reader = { worker, task: null, idleSinceMs: performance.now() };
+      const reader: Reader = { worker, task: null, idleSinceMs: this.#clock.nowMs() };
       this.#readers.add(reader);
       worker.once('exit', () => this.#readers.delete(reader));
       worker.once('error', reject);
@@ -179,7 +183,7 @@ export class ReaderPool {
     assert(task !== null, 'a result belongs to a task');
     if (task.job.kind === 'scan') this.#scansRunning--;
     reader.task = null;
-    reader.idleSinceMs = performance.now();
+    reader.idleSinceMs = this.#clock.nowMs();
     this.#idle.push(reader);
     if (this.#isClosed) return;
     this.#dispatch();
@@ -189,7 +193,7 @@ export class ReaderPool {
   }
 
   #retireIdle(): void {
-    const nowMs = performance.now();
+    const nowMs = this.#clock.nowMs();
     const count = this.#idle.findLastIndex(({ idleSinceMs }) => nowMs - idleSinceMs >= readerIdleMs) + 1;
     for (const reader of this.#idle.splice(0, count)) send(reader, null);
     this.#readyCount -= count;

@@ -5,6 +5,7 @@ import { loadBinding } from './load_binding.js';
 import { type ReaderJob, runJob } from './reader_jobs.js';
 import type { ReaderMessage, ReaderSettings } from './reader_pool.js';
 import { toErrorCode } from './rocksdb_binding.js';
+import { createClock } from './storage_clock.js';
 
 /* A reader thread runs the jobs of a ReaderPool in order, until it receives null. */
 
@@ -12,10 +13,11 @@ const port = must(parentPort, 'a reader thread has a parent');
 const settings = workerData as ReaderSettings;
 const { binding } = await loadBinding([settings.binding]);
 const db = binding.attach(settings.handle);
+const clock = createClock(settings.clock);
 
 function run(job: ReaderJob): ReaderMessage {
   try {
-    return runJob(db, job);
+    return runJob(db, job, clock);
   } catch (error) {
     if (error instanceof AssertionError) throw error;
     return { error: { isCorruption: toErrorCode(error) === 'corruption', message: errorMessage(error) } };

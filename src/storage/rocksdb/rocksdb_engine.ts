@@ -39,6 +39,7 @@ import {
   unpackBuffers,
   unpackPage,
 } from './rocksdb_protocol.js';
+import type { ClockKind } from './storage_clock.js';
 
 export interface RocksdbEngineOptions extends StorageSettings {
   /** Defaults to the first binding that loads. Servers pass the binding of their data directory. */
@@ -49,6 +50,8 @@ export interface RocksdbEngineOptions extends StorageSettings {
   readonly readBacklogMax?: number;
   /** Uses the reader threads however fast the disk is. For tests. */
   readonly alwaysUsesReaders?: boolean;
+  /** The clock of the storage thread and its readers. Default `real`; `stepped` is for tests. */
+  readonly clock?: ClockKind;
   /** Called once, when a write or sync failed or the storage thread died. The store must exit. */
   onFatal(error: Error): void;
 }
@@ -67,6 +70,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
       backgroundJobs,
       alwaysUsesReaders,
       accelerator,
+      clock: options.clock ?? 'real',
       releasesWalSpace: options.releasesWalSpace,
     },
     name: 'skerry-storage',

@@ -21,6 +21,7 @@ import { measure, PageRows } from '../scan_options.js';
 import type { CountedSlice, SizeSource } from '../size_map.js';
 import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
 import { packPage, type StorageReply } from './rocksdb_protocol.js';
+import type { StorageClock } from './storage_clock.js';
 
 const emptyBuffer = Buffer.alloc(0);
 const noop = (): void => undefined;
@@ -158,7 +159,7 @@ export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slic
 }
 
 /** Gives a SizeMap access to the live data. */
-export function toSizeSource(db: Pick<Database, 'getMany'>, reader: RangeReader): SizeSource {
+export function toSizeSource(db: Pick<Database, 'getMany'>, reader: RangeReader, clock: StorageClock): SizeSource {
   return {
     countSlice: (start, end, slices) => countSlice(reader, start, end, slices),
     readValueLength: (key) => {
@@ -170,7 +171,7 @@ export function toSizeSource(db: Pick<Database, 'getMany'>, reader: RangeReader)
         return null;
       }
     },
-    nowMs: () => performance.now(),
+    nowMs: clock.nowMs,
   };
 }
 

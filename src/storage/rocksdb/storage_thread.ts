@@ -34,6 +34,7 @@ import {
 import { RocksdbView, toSizeSource } from './rocksdb_reader.js';
 import { readSavedSizes, SizeSaver } from './saved_sizes.js';
 import { estimateInReaders } from './size_estimates.js';
+import { type ClockKind, createClock, type StorageClock } from './storage_clock.js';
 import { releaseWalSpace } from './wal_space.js';
 import { syncWalFiles } from './wal_sync.js';
 
@@ -42,6 +43,7 @@ const port = must(parentPort, 'the storage thread has a parent');
 interface ThreadSettings extends StorageSettings {
   readonly binding: BindingName | undefined;
   readonly alwaysUsesReaders: boolean | undefined;
+  readonly clock: ClockKind;
 }
 
 type ReplyBody = Omit<StorageReply, 'id'>;
@@ -86,6 +88,7 @@ class Storage {
   constructor(
     db: Database,
     readers: ReaderPool,
+    clock: StorageClock,
     { path: directory, alwaysUsesReaders = false, releasesWalSpace = false }: ThreadSettings,
     isNew: boolean,
   ) {
@@ -93,12 +96,12 @@ class Storage {
     this.#directory = directory;
     this.#readers = readers;
     this.#mustReleaseWalSpace = releasesWalSpace;
-    this.#gets = new PointReads(db, readers, alwaysUsesReaders ? 0 : slowGetMs);
-    this.#scans = new LiveScans(db, this.#emptySpans, readers, alwaysUsesReaders ? 0 : slowSeekMs);
-    this.#sizes = new SizeMap(toSizeSource(db, this.#scans.reader), readSavedSizes(directory));
+    this.#gets = new PointReads(db, readers, alwaysUsesReaders ? 0 : slowGetMs, clock);
+    this.#scans = new LiveScans(db, this.#emptySpans, readers, alwaysUsesReaders ? 0 : slowSeekMs, clock);
+    this.#sizes = new SizeMap(toSizeSource(db, this.#scans.reader, clock), readSavedSizes(directory));
     if (isNew) this.#sizes.noteRange(emptyBuffer, emptyBuffer);
-    this.#sizeSaver = new SizeSaver(this.#sizes, directory, () => performance.now());
-    this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans);
+    this.#sizeSaver = new SizeSaver(this.#sizes, directory, clock.nowMs);
+    this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans, clock);
     this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
     const tables = db.accelerator && new TableFiles(db.accelerator, directory, () => db.compactionState().level0Files);
     this.#loaders = new OpenLoaders({ tables, put: this.#loadRow, onIngested: this.#noteIngested });
@@ -487,9 +490,10 @@ async function open(): Promise<Storage> {
   mkdirSync(settings.path, { recursive: true });
   const isNew = !existsSync(`${settings.path}/CURRENT`);
   const db = await binding.open(settings);
-  const readers = new ReaderPool({ binding: name, handle: db.handle }, db);
+  const clock = createClock(settings.clock);
+  const readers = new ReaderPool({ binding: name, handle: db.handle, clock: settings.clock }, db, clock);
   if (settings.alwaysUsesReaders === true) await readers.start();
-  return new Storage(db, readers, settings, isNew);
+  return new Storage(db, readers, clock, settings, isNew);
 }
 
 open().then(
