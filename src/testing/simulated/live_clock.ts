@@ -15,6 +15,10 @@ const headStartMsMax = 60_000;
  *
  * Events keep the order that they have on a virtual clock, even during a jump: none is skipped, and each runs
  * at its scheduled virtual time.
+ *
+ * After a jump or a pause of the process, the clock catches up event by event. The real time that this takes
+ * does not count. Under load, the clock would otherwise fall behind without limit, and make up for it as
+ * soon as it waits for a socket or a thread, whose timeout would then expire at once.
  */
 export class LiveClock extends VirtualClock {
   /** The real time that corresponds to virtual time 0. It is null until the clock follows real time. */
@@ -81,8 +85,12 @@ export class LiveClock extends VirtualClock {
 
   async #passThrough(): Promise<void> {
     let catchUpToMs = 0;
+    let lastRealMs = 0;
     for (;;) {
       await this.settle();
+      const realMs = realNowMs();
+      if (this.now < catchUpToMs && this.#originMs !== null) this.#originMs += realMs - lastRealMs;
+      lastRealMs = realMs;
       const dueMs = this.#dueMs();
       const timer = this.timers.minKey();
       if (timer === undefined || timer.atMs > dueMs + earlyMs) {

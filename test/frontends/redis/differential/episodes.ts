@@ -74,10 +74,7 @@ class Generator implements ArgumentContext {
     const mode = pick<Mode>(random, [...modes, this.protocol === 3 ? 'pcall3' : 'pcall']);
     const commands = mode === 'multi' ? Array.from({ length: random.int(1, 4) }, some).flat() : some();
     const isScript = commands.some(([name]) => name?.startsWith('EVAL'));
-    // On a busy machine, passing thousands of stream entries through Lua can exceed a script's time limit.
-    const isSlow =
-      this.size === sizes.large[0] && commands.some(([name = '']) => /^X(RE|RA|INFO|PEND|AUTO)/i.test(name));
-    return { mode: (isScript || isSlow) && mode !== 'multi' ? 'plain' : mode, commands };
+    return { mode: isScript && mode !== 'multi' ? 'plain' : mode, commands };
   }
 
   #key(): string {
