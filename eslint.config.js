@@ -109,6 +109,11 @@ const plainTestdir = {
   message: 'Use testDirectory(), which removes the directory only after the teardown functions.',
 };
 
+const unseeded = {
+  selector: "MemberExpression[object.name='Math'][property.name='random'], ImportSpecifier[imported.name='randomInt']",
+  message: 'Use createRandom() from test/support/random.ts, so that a failure can be repeated.',
+};
+
 const javaScript = '**/*.{js,mjs,cjs}';
 const javaScriptRules = [
   'eqeqeq',
@@ -229,7 +234,7 @@ export default tseslint.config(
       'max-lines-per-function': ['error', { max: 250, skipBlankLines: true, skipComments: true }],
     },
   },
-  { files: ['test/**/*.ts'], rules: { 'no-restricted-syntax': ['error', ...looseAssertions, plainTestdir] } },
+  { files: ['test/**/*.ts'], rules: { 'no-restricted-syntax': ['error', ...looseAssertions, plainTestdir, unseeded] } },
   {
     files: ['src/**/*.ts', 'store/**/*.ts', 'placement/**/*.ts'],
     // Pure folders have stricter rules.

@@ -7,6 +7,7 @@
 // --changed keeps only the files that the uncommitted changes can affect, and --list prints the files instead
 // of running them. JOBS=N runs a fixed number of processes at a time, ISOLATE=1 gives each file a process of
 // its own, and FAIL_ON_SKIP=1 counts a skipped test as a failure, unless its reason contains EXPECTED_SKIPS.
+// Each file gets a random seed, which is printed with its failures. SKERRY_TEST_SEED=N sets it instead.
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
@@ -38,12 +39,19 @@ const results = [];
 
 const formatSeconds = (seconds) => seconds.toFixed(1).padStart(6);
 
+/** Returns the command that runs a file again with the same seed and the same tests. */
+function formatRepeat({ name, seed }) {
+  const variables = Object.entries({ SKERRY_TEST_SEED: seed, ...env }).map((pair) => pair.join('='));
+  return `${variables.join(' ')} npm test -- ${name.replace(/\.ts$/, '')}`;
+}
+
 function report(result) {
   results.push(result);
   const { name, failures, seconds, cpuSeconds } = result;
   const verdict = failures.length > 0 ? 'FAILED' : 'ok    ';
   console.log(`${verdict} ${formatSeconds(seconds)} s ${formatSeconds(cpuSeconds)} s of CPU  ${name}`);
   for (const { title, details } of failures) console.log(`\nFAILED: ${title}\n${details}\n`);
+  if (failures.length > 0) console.log(`To repeat: ${formatRepeat(result)}\n`);
 }
 
 function exitWithUsageError(message) {
@@ -98,11 +106,13 @@ if (flags.list) {
 const seed = readNumber('NIGHTLY_SEED') ?? 1;
 const partEnv = nightlyParts[flags.part]?.env?.(seed);
 if (partEnv !== undefined) console.log(`To repeat this run: NIGHTLY_SEED=${seed} .ci/nightly ${flags.part}`);
-const env = { ...(isQuickTier ? {} : { ALL_ROUNDS: '1' }), ...partEnv };
+const env = { ALL_ROUNDS: process.env.ALL_ROUNDS || (isQuickTier ? '0' : '1'), ...partEnv };
 
 const beginMs = performance.now();
 const measureIdleCores = idleCoreMeter();
-const groups = process.env.ISOLATE ? wanted.map((file) => [file]) : groupFiles(wanted);
+// A file that shared a process would continue the sequence of seeds that the previous file has begun.
+const isIsolated = readNumber('SKERRY_TEST_SEED') !== undefined || Boolean(process.env.ISOLATE);
+const groups = isIsolated ? wanted.map((file) => [file]) : groupFiles(wanted);
 await runGroups(groups, (files) => runInProcess(files, report, env), { jobs });
 
 const sum = (field) => results.reduce((total, result) => total + result[field], 0);
@@ -123,9 +133,13 @@ for (const skip of results.flatMap((result) => result.skips)) {
   if (process.env.FAIL_ON_SKIP === '1' && !isExpected) failures.push({ title: skip, details: 'it was skipped' });
   else console.log(`SKIPPED: ${skip}`);
 }
-if (isQuickTier && process.env.ALL_ROUNDS !== '1') {
-  console.log('The heaviest files ran only their first rounds. ALL_ROUNDS=1 adds the others, as .ci/run does.');
+if (env.ALL_ROUNDS !== '1') {
+  console.log(
+    `${sum('leftOut')} further tests were left out, and the heaviest files ran only their first rounds. ` +
+      'ALL_ROUNDS=1 runs everything, as .ci/run does.',
+  );
 }
+for (const result of results) if (result.failures.length > 0) console.log(`To repeat: ${formatRepeat(result)}`);
 // The start of the details is repeated, because CI systems often keep only the end of the output.
 for (const { title, details } of failures) {
   console.log(

@@ -6,9 +6,10 @@ import { register } from 'node:module';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import root, { Test } from 'tap';
+import { useSeed } from './test_seed.js';
 import { nextFileLine, reportUsage } from './test_usage.js';
 
-const files = process.env.SKERRY_TEST_FILES.split('\n');
+const files = JSON.parse(process.env.SKERRY_TEST_FILES);
 const timeout = root.options.timeout;
 root.setTimeout(0);
 register('./test_host_hooks.js', import.meta.url);
@@ -21,7 +22,8 @@ function reportLeak() {
   process.exit(1);
 }
 
-for (const file of files) {
+for (const { file, seed } of files) {
+  await useSeed(seed);
   const test = new Test({ name: file, timeout, cb: () => import(pathToFileURL(file).href) });
   test.testdirName = resolve('.tap/fixtures', file.replaceAll('/', '-'));
   globalThis[Symbol.for('skerry.test')] = test;
@@ -34,7 +36,7 @@ for (const file of files) {
   clearTimeout(leakTimer);
   // The runner gives the remaining files a new process, because a failed test may have left anything behind.
   if (!test.results?.ok) process.exitCode = 1;
-  if (!test.results?.ok || file === files.at(-1)) break;
+  if (!test.results?.ok || file === files.at(-1).file) break;
   reportUsage();
   process.stdout.write(`${nextFileLine}\n`);
   // Without more work in the event loop, 'beforeExit' would not be emitted again.

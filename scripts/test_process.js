@@ -1,11 +1,12 @@
 // Runs test files in one process, and turns their TAP output into a result for each file.
 import { spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { Parser } from 'tap-parser';
 import { stringify } from 'yaml';
-import { nextFileLine, usagePrefix } from './test_usage.js';
+import { leftOutPrefix, nextFileLine, usagePrefix } from './test_usage.js';
 
 /**
  * The timeout per file, in seconds. It is long because some tests install packages, which takes minutes on a
@@ -41,18 +42,21 @@ class FileResult {
   passed = 0;
   failures = [];
   skips = [];
+  leftOut = 0;
   seconds = 0;
   cpuSeconds = 0;
   #parser = new Parser();
   #lastLines = [];
   #beginMs = performance.now();
 
-  constructor(file) {
+  constructor({ file, seed }) {
+    this.seed = seed;
     this.name = file.replace(/^dist\//, '').replace(/\.js$/, '.ts');
     this.#count(this.#parser, [this.name]);
   }
 
   addOutput(line) {
+    if (line.trimStart().startsWith(leftOutPrefix)) this.leftOut++;
     this.#parser.write(`${line}\n`);
     this.addErrorOutput(line);
   }
@@ -108,13 +112,14 @@ class FileResult {
 /** Calls `report` with the result of each file. After a failure, the remaining files get a new process. */
 export async function runInProcess(files, report, env) {
   const isShared = files.length > 1;
+  const waiting = files.map((file) => ({ file, seed: process.env.SKERRY_TEST_SEED || String(randomInt(1, 2 ** 32)) }));
+  const runEnv = { SKERRY_TEST_FILES: JSON.stringify(waiting), SKERRY_TEST_SEED: waiting[0].seed };
   const child = spawn(
     process.execPath,
     [...v8Flags, '--import', script('test_setup.js'), isShared ? script('test_host.js') : files[0]],
-    { stdio: ['ignore', 'pipe', 'pipe'], env: { ...testEnv, ...env, SKERRY_TEST_FILES: files.join('\n') } },
+    { stdio: ['ignore', 'pipe', 'pipe'], env: { ...testEnv, ...env, ...runEnv } },
   );
   const timer = setTimeout(() => child.kill('SIGKILL'), killSecondsMax * 1000);
-  const waiting = [...files];
   let result = new FileResult(waiting.shift());
   let cpuAtStart = 0;
   let cpuSeconds = 0;
@@ -134,5 +139,6 @@ export async function runInProcess(files, report, env) {
   const [code, signal] = await once(child, 'close');
   clearTimeout(timer);
   report(result.end(cpuSeconds - cpuAtStart, code === 0 ? undefined : (signal ?? `exit code ${code}`)));
-  if (waiting.length > 0) await runInProcess(waiting, report, env);
+  const remaining = waiting.map(({ file }) => file);
+  if (remaining.length > 0) await runInProcess(remaining, report, env);
 }

@@ -2,6 +2,7 @@
 import asyncHooks from 'node:async_hooks';
 import { syncBuiltinESMExports } from 'node:module';
 import { isMainThread } from 'node:worker_threads';
+import { useSeed } from './test_seed.js';
 import { reportUsage } from './test_usage.js';
 
 // Tap tracks every promise with async hooks, so that it can attribute an unhandled error to a test, and that
@@ -13,4 +14,7 @@ syncBuiltinESMExports();
 // A new store fills two log segments with zeros. The stores that tests start inherit this setting.
 process.env.SKERRY_STORE_RAFT_SEGMENT_BYTES ??= String(4 * 1024 * 1024);
 
-if (isMainThread && process.env.SKERRY_TEST_RUNNER === String(process.ppid)) process.on('exit', reportUsage);
+if (isMainThread && process.env.SKERRY_TEST_RUNNER === String(process.ppid)) {
+  process.on('exit', reportUsage);
+  await useSeed(process.env.SKERRY_TEST_SEED);
+}

@@ -5,6 +5,8 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 export const usagePrefix = '# CPU seconds: ';
 /** The previous file of a shared process has passed, and the next one starts. */
 export const nextFileLine = '# next file';
+/** The name of a test that belongs to the further rounds follows (test/support/rounds.ts). */
+export const leftOutPrefix = '# left out: ';
 const ticksPerSecond = 100;
 
 /** Returns the CPU time of a process and of its descendants, whether they have ended or not. */

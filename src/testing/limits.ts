@@ -1,5 +1,7 @@
 /** The maximum number of stores. A larger cluster shows no behavior that a smaller one does not. */
 export const storesMax = 9;
+/** A seed has 32 bits. */
+export const seedMax = 2 ** 32 - 1;
 /** The size of each server's disk. The process runs out of memory before the disk is full. */
 export const diskBytes = 2 ** 40;
 /** The maximum of one advance(). The events in between are executed, so a long advance takes real time. */

@@ -1,13 +1,13 @@
-import { randomInt } from 'node:crypto';
 import { type ConnectOptions, type CreateKeyspaceOptions, SkerryError } from '../client/index.js';
 import { validatePositiveInteger } from '../client/core/arguments.js';
 import type { TimerHandle } from '../base/runtime.js';
 import type { OwnStore } from '../net/rpc/own_store.js';
 import { invalidArgument } from '../client/errors.js';
 import { Cluster, type ClusterStore } from './cluster.js';
-import { advanceMsMax, awakeMs, diskBytes, jumpEdgeMs, packetMs, storesMax } from './limits.js';
+import { advanceMsMax, awakeMs, diskBytes, jumpEdgeMs, packetMs, seedMax, storesMax } from './limits.js';
 import { MachineCluster } from './machines/machine_cluster.js';
 import type { StoreMachine } from './machines/store_machine.js';
+import { takeSeed } from './seeds.js';
 import { LiveClock } from './simulated/live_clock.js';
 import { VirtualRuntime } from './simulated/virtual_runtime.js';
 
@@ -21,7 +21,8 @@ export interface TestClusterOptions {
   /**
    * Seeds the random choices of the cluster, such as which replica is elected. It does not control the timing
    * of your own calls. It must be a positive integer below 2^32. By default each cluster picks a random seed,
-   * which is available as `cluster.seed`.
+   * which is available as `cluster.seed`. If the environment variable SKERRY_TEST_SEED is set, the first
+   * cluster uses that seed instead, and each further cluster uses the next one.
    */
   readonly seed?: number | undefined;
 }
@@ -60,9 +61,9 @@ export class TestCluster extends Cluster {
   }
 
   /** @throws SkerryError INVALID_ARGUMENT */
-  static async start({ stores = 3, keyspace, seed = randomInt(1, 2 ** 32) }: TestClusterOptions): Promise<TestCluster> {
+  static async start({ stores = 3, keyspace, seed = takeSeed() }: TestClusterOptions): Promise<TestCluster> {
     validatePositiveInteger(stores, 'stores', storesMax);
-    validatePositiveInteger(seed, 'seed', 2 ** 32 - 1);
+    validatePositiveInteger(seed, 'seed', seedMax);
     const clock = new LiveClock();
     const cluster = new TestCluster(clock, seed, stores);
     await cluster.#begin({ replicas: Math.min(stores, 3), ...keyspace });

@@ -1,4 +1,4 @@
-import { randomInt, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
@@ -9,6 +9,9 @@ import { skipWithoutGo } from './go_toolchain.js';
 import { succeed } from './mixed_load.js';
 import { skipWithoutPython } from './python_toolchain.js';
 import { type ClientWorker, startWorkers } from './workers.js';
+import { createRandom } from '../support/random.js';
+
+const random = createRandom();
 
 const options = { skip: skipWithoutGo || skipWithoutPython };
 const accounts = Array.from({ length: 8 }, (_, at) => `account/${at}`);
@@ -35,9 +38,9 @@ t.test(
     const handled = new Set<unknown>();
 
     const transfer = async (client: ClientWorker): Promise<void> => {
-      const first = randomInt(accounts.length);
+      const first = random.int(0, accounts.length - 1);
       const from = must(accounts[first], 'an account');
-      const to = must(accounts[(first + randomInt(1, accounts.length)) % accounts.length], 'an account');
+      const to = must(accounts[(first + random.int(1, accounts.length - 1)) % accounts.length], 'an account');
       const [value, record] = [randomUUID(), { from, to, isAcknowledged: false }];
       transfers.set(value, record);
       await succeed(client, {

@@ -1,4 +1,3 @@
-import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { must } from '../../src/base/assert.js';
@@ -6,6 +5,9 @@ import { type StepResult, Workers } from '../cluster/scenario/workers.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import { type Answer, type Call, HistoryRecorder } from '../linearizability/history.js';
 import type { ClientWorker, WorkerKey, WorkerRequest, WorkerResponse } from './workers.js';
+import { createRandom } from '../support/random.js';
+
+const random = createRandom();
 
 const registers: readonly WorkerKey[] = ['register', 'régistre{a}', ['register', 1], ['register', -1.5, true]];
 const counters: readonly WorkerKey[] = ['counter', ['counter', 1], ['counter', 2], ['counter', 3]];
@@ -44,7 +46,7 @@ export class MixedLoad {
     for (const client of clients) {
       this.#loops.add(() => this.#useRegister(client, timeoutMs));
       // These calls often time out, which tests what their errors say about the outcome.
-      this.#loops.add(() => this.#useRegister(client, randomInt(4) === 0 ? 1 + randomInt(20) : timeoutMs));
+      this.#loops.add(() => this.#useRegister(client, random.chance(0.25) ? random.int(1, 20) : timeoutMs));
       this.#loops.add(() => this.#incrementCounters(client));
       this.#loops.add(() => this.#incrementPair(client));
       this.#loops.add(() => this.#useLock(client));
@@ -59,7 +61,7 @@ export class MixedLoad {
 
   /** Runs a fault without pauses in the load, so that it hits calls in flight. */
   during<T>(fault: () => Promise<T>): Promise<T> {
-    return this.#loops.atFullSpeed(sleep(randomInt(pauseMs, 2 * pauseMs)).then(fault));
+    return this.#loops.atFullSpeed(sleep(random.int(pauseMs, 2 * pauseMs)).then(fault));
   }
 
   stop(): Promise<void> {
@@ -94,12 +96,12 @@ export class MixedLoad {
   }
 
   async #useRegister(client: ClientWorker, limitMs: number): Promise<StepResult> {
-    const key = must(registers[randomInt(registers.length)], 'a register');
+    const key = must(registers[random.int(0, registers.length - 1)], 'a register');
     const value = `${client.language} ${++this.#lastValue}`;
     const seen = await this.#read(client, key, limitMs);
     if (seen === null) return 'failed';
     const common = { key, timeoutMs: limitMs };
-    const choice = randomInt(5);
+    const choice = random.int(0, 4);
     let response;
     if (choice === 0) {
       const call = { kind: 'delete' } as const;
@@ -143,7 +145,7 @@ export class MixedLoad {
     this.#tenures.push(tenure);
     const write = await succeed(client, { op: 'atomic', increments: [guarded], holding: handle, timeoutMs });
     if (write.applied === true) tenure.revision = must(write.revision, 'a revision');
-    await sleep(randomInt(50));
+    await sleep(random.int(0, 49));
     const askedMs = performance.now();
     if ((await succeed(client, { op: 'held', handle, timeoutMs })).held === true) tenure.untilMs = askedMs;
     await succeed(client, { op: 'unlock', handle, timeoutMs });

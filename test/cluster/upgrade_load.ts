@@ -1,6 +1,9 @@
 import assert, { deepStrictEqual as same } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Kv } from '../../src/client/index.js';
+import { createRandom } from '../support/random.js';
+
+const random = createRandom();
 
 const hourMs = 3_600_000;
 /** The pause after a round. The long one keeps the load from starving the servers that are starting. */
@@ -102,7 +105,7 @@ async function writeExpiring(kv: Kv, name: string, round: number, expired: strin
     await sleep(50);
   }
   expired.push(short);
-  const earlier = Math.floor(Math.random() * expired.length);
+  const earlier = Math.floor(random.random() * expired.length);
   const earlierShort = expired[earlier] ?? short;
   const entries = await kv.getMany([earlierShort, earlierShort.replace('/short/', '/long/')]);
   same(

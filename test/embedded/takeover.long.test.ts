@@ -8,6 +8,9 @@ import { open } from '../../src/embedded/index.js';
 import { LoopDisk, NoLoopDiskError } from '../cluster/loop_disk.js';
 import { eventually, readKnob } from '../cluster/support.js';
 import { newPath, type Program, startProgram } from './support.js';
+import { createRandom } from '../support/random.js';
+
+const random = createRandom();
 
 /** For more faults, run: KILLS=50 CUTS=20 node scripts/test.js embedded/takeover */
 const kills = readKnob('KILLS', 8, 1);
@@ -121,7 +124,7 @@ t.test('kills of the owner fail no call of the other processes, and lose and rep
     if (kill % 4 !== 3) continue;
     // The successor dies somewhere in its recovery.
     const successor = await writers.findOwner();
-    await sleep(Math.random() * 600);
+    await sleep(random.random() * 600);
     await successor.kill();
   }
   await writers.makeProgress();

@@ -15,4 +15,6 @@ export const variants = <T>(all: readonly T[]): readonly T[] => (hasAllRounds ? 
 /** Adds a test that belongs to the further rounds, because it needs over a second of CPU time. */
 export function furtherTest(t: Test, name: string, body: (t: Test) => unknown): void {
   if (hasAllRounds) void t.test(name, body);
+  // The runner counts these comments (scripts/test_usage.js).
+  else t.comment('left out:', name);
 }

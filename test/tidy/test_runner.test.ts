@@ -74,6 +74,7 @@ function runFiles(
   t: Test,
   code: Readonly<Record<string, string>>,
   env = {},
+  words: readonly string[] = [],
 ): { status: number | null; stdout: string } {
   const files = (end: string, prefix: string): Record<string, string> =>
     Object.fromEntries(Object.entries(code).map(([name, text]) => [`${name}.test.${end}`, `${prefix}${text}`]));
@@ -82,8 +83,12 @@ function runFiles(
     test: files('ts', ''),
     dist: { test: files('js', "import t from 'tap';\n") },
   });
-  const options = { cwd, env: { ...process.env, JOBS: '1', ISOLATE: '', ...env }, encoding: 'utf8' } as const;
-  return spawnSync(process.execPath, [join(packageRoot, 'scripts/test.js')], options);
+  const options = {
+    cwd,
+    env: { ...process.env, JOBS: '1', ISOLATE: '', SKERRY_TEST_SEED: '', ...env },
+    encoding: 'utf8',
+  } as const;
+  return spawnSync(process.execPath, [join(packageRoot, 'scripts/test.js'), ...words], options);
 }
 
 furtherTest(t, 'every way to fail is reported for its own file, and the files after it still run', async (t) => {
@@ -113,4 +118,40 @@ furtherTest(t, 'with FAIL_ON_SKIP, only an expected skip passes', async (t) => {
   const { status, stdout } = runFiles(t, code, { FAIL_ON_SKIP: '1', EXPECTED_SKIPS: 'binding' });
   t.match(stdout, /\nSKIPPED: .*no binding\n(.*\n)?FAILED: .*no root.*\n1 passed, 1 failed\n$/);
   t.equal(status, 1);
+});
+
+const moduleUrl = (path: string): string => JSON.stringify(pathToFileURL(join(packageRoot, 'dist', path)).href);
+
+furtherTest(t, 'the command that is printed with a failure repeats all its random choices', async (t) => {
+  const draw = `
+    import fc from 'fast-check';
+    import { startCluster } from ${moduleUrl('src/testing/index.js')};
+    import { createRandom } from ${moduleUrl('test/support/random.js')};
+    const clusters = [await startCluster({ stores: 1 }), await startCluster({ stores: 1 })];
+    for (const cluster of clusters) await cluster.stop();
+    const drawn = [...clusters.map(({ seed }) => seed), createRandom().nextU32(), ...fc.sample(fc.nat(), 3)];`;
+  const code = { a: `${draw} t.pass();`, b: `${draw} t.fail('drew ' + drawn.join());`, c: 't.pass();' };
+  const findDrawn = (stdout: string): string[] | undefined => /drew ([\d,]+)/.exec(stdout)?.[1]?.split(',');
+  const { stdout } = runFiles(t, code, { ALL_ROUNDS: '' });
+  const [, variables = '', word = ''] = /\nTo repeat: (.*) npm test -- (\S+)\nFAILED: /.exec(stdout) ?? [];
+  t.match(variables, /^SKERRY_TEST_SEED=\d+ ALL_ROUNDS=0$/);
+  const drawn = findDrawn(stdout);
+  t.equal(drawn?.length, 6);
+  t.not(drawn?.[0], drawn?.[1], 'two clusters have different seeds');
+  const env = Object.fromEntries(variables.split(' ').map((pair) => pair.split('=') as [string, string]));
+  const again = runFiles(t, code, env, [word]).stdout;
+  t.match(again, /\n1 files took/);
+  t.strictSame(findDrawn(again), drawn);
+  t.strictNotSame(findDrawn(runFiles(t, code, {}, [word]).stdout), drawn, 'another run has another seed');
+});
+
+furtherTest(t, 'the further tests that were left out are counted', async (t) => {
+  const prefix = `import { furtherTest } from ${moduleUrl('test/support/rounds.js')};`;
+  const further = "furtherTest(t, 'heavy', async (t) => t.pass());";
+  const code = {
+    a: `${prefix} t.test('light', async (t) => t.pass()); ${further} ${further}`,
+    b: `${prefix} t.test('outer', async (t) => { t.pass(); ${further} });`,
+  };
+  t.match(runFiles(t, code, { ALL_ROUNDS: '' }).stdout, /\n3 further tests were left out.*\n2 passed, 0 failed\n$/);
+  t.match(runFiles(t, code, { ALL_ROUNDS: '1' }).stdout, /idle\n5 passed, 0 failed\n$/);
 });

@@ -1,10 +1,10 @@
-import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { FaultCluster } from './fault_cluster.js';
 import { type Fault, type FaultyNetwork, outageMs, pick } from './network.js';
 import type { TestProcess } from './test_process.js';
+import { createRandom } from '../../support/random.js';
 
 /**
  * Runs the fault test with the seeds that the environment selects. Even seeds use TLS. A seed determines the
@@ -27,7 +27,7 @@ export async function runSeeds(t: Test, seeds: readonly number[], create: () => 
   }
   t.setTimeout(minutes * 60_000 + timeout);
   const endMs = performance.now() + minutes * 60_000;
-  for (let seed = first ?? randomInt(2 ** 30); performance.now() < endMs; seed++) await run(seed);
+  for (let seed = first ?? createRandom().int(0, 2 ** 30); performance.now() < endMs; seed++) await run(seed);
 }
 
 function readNumber(variable: string): number | null {

@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util';
 import { fuzzClient } from './fuzz_client.js';
 import { fuzzServers } from './fuzz_servers.js';
+import { createRandom } from '../../support/random.js';
 
 /**
  * `npm run fuzz:ports -- [--minutes M] [--seed S] [--checkout DIRECTORY]` fuzzes the servers and the client,
@@ -11,7 +12,7 @@ const { values } = parseArgs({
   options: { minutes: { type: 'string', default: '1' }, seed: { type: 'string' }, checkout: { type: 'string' } },
 });
 const minutes = Number(values.minutes);
-const seed = Number(values.seed ?? Math.floor(Math.random() * 2 ** 31));
+const seed = Number(values.seed ?? createRandom().int(0, 2 ** 31 - 1));
 if (!(minutes > 0) || !Number.isSafeInteger(seed)) {
   console.error('usage: npm run fuzz:ports -- [--minutes M] [--seed S] [--checkout DIRECTORY]');
   process.exit(2);

@@ -1,4 +1,4 @@
-import { randomBytes, randomInt } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from 'tap';
@@ -30,6 +30,9 @@ import {
 import { assertMatch } from '../../support/assertions.js';
 import { connectBackupCluster, fullBackup, plainRestore, readAllManifests } from './support/backup_rig.js';
 import { testDirectory } from '../../support/test_directory.js';
+import { createRandom } from '../../support/random.js';
+
+const random = createRandom();
 
 /*
  * Runs transfers between accounts on real processes, while shards split and move and a store is killed.
@@ -76,9 +79,9 @@ function balancesAt(revision: number): number[] {
 }
 
 async function transfer(): Promise<void> {
-  const from = randomInt(accounts);
-  const to = (from + randomInt(1, accounts)) % accounts;
-  const amount = randomInt(1, 50);
+  const from = random.int(0, accounts - 1);
+  const to = (from + random.int(1, accounts - 1)) % accounts;
+  const amount = random.int(1, 49);
   const [source, destination] = await Promise.all([kv.get(accountKey(from)), kv.get(accountKey(to))]);
   const result = await kv
     .atomic()
@@ -103,7 +106,7 @@ function split(account: number): Promise<unknown> {
 }
 
 function move(): Promise<unknown> {
-  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards[randomInt(shards.length)];
+  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards[random.int(0, shards.length - 1)];
   return changeShard(admin, 'bank', select, (shard) => {
     const toStoreId = must(
       [1, 2, 3, 4].find((store) => !storesOf(shard).includes(store)),
@@ -192,7 +195,7 @@ t.test('snapshots and the change feed are correct while the cluster changes', as
   })();
   // Backups and snapshots are taken at full load, so that they meet transactions in progress.
   const pacer = new Pacer(400);
-  const underFullLoad = <T>(take: () => Promise<T>): Promise<T> => pacer.burst(sleep(randomInt(100)).then(take));
+  const underFullLoad = <T>(take: () => Promise<T>): Promise<T> => pacer.burst(sleep(random.int(0, 99)).then(take));
   const writers = Array.from({ length: 4 }, async () => {
     while (!stopping.signal.aborted) {
       await Promise.all([transfer(), sleep(20)]);
@@ -251,7 +254,7 @@ t.test('random points in time restore to their revisions', async (t) => {
   const target = await openLocation(archive, {}, { encryptionKeyFile });
   const bases = await readAllManifests(target);
   const { first, last } = must((await findWindows(target, bases))[0], 'a window');
-  while (times.length < cuts) times.push(randomInt(first.timeMs + 1, last.timeMs));
+  while (times.length < cuts) times.push(random.int(first.timeMs + 1, last.timeMs - 1));
   await forEachBounded(times, 2, async (timeMs) => {
     const plan = await planPointInTime(target, bases, 'bank', { timeMs }, String);
     t.equal(plan.revision, timeMs * 1000);

@@ -9,6 +9,9 @@ import { connect, type Kv, SkerryClient, SkerryError } from '../../../src/client
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
+import { createRandom } from '../../support/random.js';
+
+const random = createRandom();
 
 /**
  * Takes the dashboard screenshots for the README and docs from a real cluster under load:
@@ -93,17 +96,18 @@ const cities = sampleCities();
 
 async function useCatalog(client: SkerryClient, elapsedMs: number): Promise<void> {
   const country = countries[Math.floor(elapsedMs / 1_000 / importSeconds) % countries.length] ?? '';
-  const city = cities[Math.floor(Math.random() ** 2 * cities.length)];
+  const city = cities[Math.floor(random.random() ** 2 * cities.length)];
   const known = `city/${city?.country ?? ''}/${city?.cityId ?? 0}`;
-  if (Math.random() < 0.3) await client.set(`city/${country}/${Math.floor(Math.random() * 1e5)}`, JSON.stringify(city));
-  else if (Math.random() < 0.3) await client.set(known, JSON.stringify(city));
+  if (random.random() < 0.3)
+    await client.set(`city/${country}/${Math.floor(random.random() * 1e5)}`, JSON.stringify(city));
+  else if (random.random() < 0.3) await client.set(known, JSON.stringify(city));
   else await client.get(known);
 }
 
 async function useShop(kv: Kv): Promise<void> {
-  const user = Math.floor(Math.random() * 12);
-  if (Math.random() < 0.9) await kv.get(['config', 'prices']);
-  else if (Math.random() < 0.5) await kv.set(['order', user, Date.now()], { items: 2, paid: true });
+  const user = Math.floor(random.random() * 12);
+  if (random.random() < 0.9) await kv.get(['config', 'prices']);
+  else if (random.random() < 0.5) await kv.set(['order', user, Date.now()], { items: 2, paid: true });
   else await kv.update<number>(['stock', 'lamp'], (left) => (left ?? 100_000) - 1);
 }
 
@@ -134,7 +138,7 @@ try {
         if (!(error instanceof SkerryError)) throw error;
         if (isWorking) console.error(error.message);
       });
-      await sleep(Math.random() * 2 * pauseMs);
+      await sleep(random.random() * 2 * pauseMs);
     }
   };
   const working = Promise.all([

@@ -9,6 +9,9 @@ import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluste
 import { clusterFor, eventually } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
+import { createRandom } from '../../support/random.js';
+
+const random = createRandom();
 
 const accounts = 60;
 const balance = 100;
@@ -31,10 +34,10 @@ async function startSite(t: Test, roundTripMs: number): Promise<LocalCluster> {
 
 /** Moves money, and counts the writer's transfers in the same transaction. Returns that count. */
 function transfer(kv: Kv<number>, writer: number, signal?: AbortSignal): Promise<number> {
-  const from = Math.floor(Math.random() * accounts);
+  const from = Math.floor(random.random() * accounts);
   const keys = [
     account(from),
-    account((from + 1 + Math.floor(Math.random() * (accounts - 1))) % accounts),
+    account((from + 1 + Math.floor(random.random() * (accounts - 1))) % accounts),
     `count/${writer}`,
   ];
   return kv.transaction(
