@@ -66,7 +66,7 @@ export async function storeMissesSplit(stage: Stage): Promise<void> {
   if ((await clock.resolve(kv.get('second'))).value !== 1) throw new SafetyError('a write after the split was lost');
 }
 
-/** A replica keeps answering reads with a staleness bound after a split, from the proof that it had before. */
+/** After a split, a replica keeps answering reads with a staleness bound from its earlier proof. */
 export async function boundedReadsSpanSplit(stage: Stage): Promise<void> {
   const { cluster, client } = stage;
   const { clock } = cluster;

@@ -97,7 +97,7 @@ export async function locksFromTheFuture(stage: Stage): Promise<void> {
   await expectCommitted(stage);
 }
 
-/** A shard splits while a stalled coordinator holds a lock in its upper half. The new shard must resolve it. */
+/** A shard splits while a stalled coordinator holds a lock in it. The new shard must resolve the lock. */
 export async function splitMeetsLocks(stage: Stage): Promise<void> {
   const { cluster, admin } = stage;
   await pauseBalancing(stage);
