@@ -330,20 +330,24 @@ export const recoveriesPerTickMax = 64;
 export const recoveryResendMs = 2_000;
 
 /**
- * What a placement recovery adds to each counter. The lost members cannot have advanced this far without any
- * store learning of it.
+ * What a placement recovery or an accepted restore adds to each counter. The lost members cannot have
+ * advanced this far without any store learning of it.
  */
 export const recoveryCounterIncrements = Object.freeze({
-  /** Ids of shards, replicas, operators and sessions, and versions of the metadata table. */
+  /** Ids of shards, replicas and operators, and versions of the metadata table. */
   ids: 2 ** 28,
+  /** Far fewer clients connect between two disk snapshots. */
+  sessions: 2 ** 24,
   /** Versions of the access rules and of the member list. */
   versions: 1_000_000,
   /** Ids of stores, keyspaces, users and tokens. Users see these ids, so they are kept short. */
   records: 1_000,
   members: 10,
 });
-/** The ids that a leader with `accept_restore` skips. Far fewer are allocated between two disk snapshots. */
-export const restoreIdIncrement: number = 2 ** 24;
+/** Session ids count the time since this date, 2023-01-01, so that no restore takes them back. */
+export const sessionClockOriginMs = 1_672_531_200_000;
+/** The milliseconds per id of each kind of session. The ids last until the years 2162 and 2057. */
+export const sessionClockStepMs = Object.freeze({ plain: 1, reserved: 250 });
 /** The leader sends the counters to the stores whenever one has advanced by this much. */
 export const catalogCounterStep: number = 2 ** 16;
 /** Maximum concurrent calls of a placement recovery to stores, and the timeout of each in milliseconds. */
@@ -472,7 +476,10 @@ export const splitKeysBytesMax = 16 * 1024 * 1024;
 export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
-assert(catalogCounterStep * 1_000 < recoveryCounterIncrements.ids, 'a recovery skips the ids that were not announced');
+assert(
+  catalogCounterStep * 100 < recoveryCounterIncrements.sessions,
+  'a recovery skips the ids that were not announced',
+);
 assert(diskBalanceRatioMax < diskEvacuationRatio, 'balancing does not fill a store until it must be evacuated');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
 assert(scrubResultsPerCommandMax <= inconsistenciesMax, 'the scrub results fit in a few commands');

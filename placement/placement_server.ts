@@ -176,7 +176,7 @@ export class PlacementServer {
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     if (readLostRows(directory.enginePath) !== null) throw lostRowsError(config.dataDir, memberId);
     const disk = new NodeDisk();
-    const { log, lineage } = await this.#openLog(disk, directory.logPath, memberId);
+    const { log, lineage } = await this.#openLog(disk, directory.logPath, identity);
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), lineage };
     const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };
@@ -213,6 +213,7 @@ export class PlacementServer {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
+    await lineage.throwIfRefused();
     const registry = http?.placementRegistry(member) ?? null;
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
@@ -243,7 +244,7 @@ export class PlacementServer {
     await this.#introduceToGroup(member);
   }
 
-  async #openLog(disk: NodeDisk, directory: string, memberId: number) {
+  async #openLog(disk: NodeDisk, directory: string, { memberId, recoveredGeneration }: MemberIdentity) {
     const { config, logger, fatal, isIdle } = this.#options;
     const common = { disk, directory, runtime: this.#runtime, logger };
     const segmentBytes = this.#options.isEmbedded === true ? embeddedLogSegmentBytes : logSegmentBytes;
@@ -254,6 +255,7 @@ export class PlacementServer {
       ...common,
       log,
       acceptRestore,
+      generation: recoveredGeneration,
       copyError,
       fatal,
       isIdle,

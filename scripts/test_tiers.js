@@ -103,6 +103,7 @@ export const nightlyParts = {
     reruns: [
       'cluster/network_partitions.',
       'consensus/host/chaos.',
+      'consensus/log/lineage/histories.',
       'consensus/log/model.',
       'raft/random_group.',
       'frontends/redis/extremes.',
@@ -114,6 +115,7 @@ export const nightlyParts = {
       SEED: String(seed),
       SKERRY_SEED: String(seed),
       SKERRY_CHAOS_SEED: String(seed),
+      HISTORY_STEPS: '7',
       MIRROR_SEEDS: '5',
       RAFT_SEEDS: `${seed}..${seed + 199}`,
     }),

@@ -110,6 +110,11 @@ export class StoreDirectory {
     }
   }
 
+  /** Makes a directory without a store id differ from the other copies of its image. */
+  renewDirectoryId(): void {
+    this.update({ directoryId: randomUUID() });
+  }
+
   /** Records the binding with which the engine will be created. */
   recordBinding(engineBinding: BindingName): void {
     this.update({ engineBinding, formatVersion: requiredFormatVersion({ ...this.identity, engineBinding }) });

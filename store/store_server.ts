@@ -6,7 +6,7 @@ import { nodeRuntime } from '../src/base/node_runtime.js';
 import { type Runtime, within } from '../src/base/runtime.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
-import { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
+import { type LineageOptions, LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
@@ -161,8 +161,9 @@ export class StoreServer {
     if (this.#closing !== null) await port.close();
     this.#checkOpen();
     this.address = withPort(config.advertiseAddress ?? config.address, port.port);
-    if (directory.identity.storeId === 0) {
-      const { clusterVersion, ...ids } = await this.#registration.waitForIds();
+    const wasRegistered = directory.identity.storeId !== 0;
+    if (!wasRegistered) {
+      const { clusterVersion, ...ids } = await this.#registration.waitForIds(() => directory.renewDirectoryId());
       directory.recordClusterVersion(clusterVersion);
       directory.update(ids);
       logger.info(ids, 'registered with the cluster');
@@ -175,7 +176,7 @@ export class StoreServer {
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
-    const lineage = await this.#openLineage(directory, disk, this.#raftLog);
+    const lineage = await this.#openLineage(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, lineage, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
@@ -235,14 +236,16 @@ export class StoreServer {
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }
 
-  async #openLineage(directory: StoreDirectory, disk: NodeDisk, log: RaftLog): Promise<LineageTracker> {
+  async #openLineage(
+    directory: StoreDirectory,
+    options: Pick<LineageOptions, 'disk' | 'log' | 'wasRegistered'>,
+  ): Promise<LineageTracker> {
     const { config, logger, fatal } = this.#options;
     this.#lineage = await LineageTracker.open({
-      disk,
+      ...options,
       directory: directory.raftLogPath,
       runtime: this.#runtime,
       logger,
-      log,
       acceptRestore: config.acceptRestore,
       isIdle: this.#options.isIdle,
       copyError: (evidence) => copiedStoreError(directory.path, directory.identity.storeId, evidence),

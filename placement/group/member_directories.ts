@@ -199,7 +199,7 @@ async function introduceTo(
     return 'unknownMember';
   }
   if (response.error !== undefined || response.memberId !== otherId) return null;
-  lineage.check(response.witnessed, `placement member ${otherId}`);
+  lineage.check(response.witnessed, `placement member ${otherId}`, otherId);
   const first = await directories.recordDirectory(otherId, response.directoryId);
   return first.directoryId === response.directoryId ? response : null;
 }
@@ -252,7 +252,7 @@ export function copiedMemberError(memberId: number, evidence: string): MemberDir
   return new MemberDirectoryError(
     `the data directory of placement member ${memberId} is an old copy or a clone: ${evidence}, so using it could ` +
       `lose acknowledged writes. If the original still runs, delete this directory. ${describeReplacement(memberId)}. ` +
-      'If all machines were restored together, recover placement, and start the stores with --accept-restore NAME ' +
-      '(docs/recovery.md)',
+      'If no majority of the members has its latest directory, run skerry recover placement; if the stores were ' +
+      'restored too, start them with --accept-restore NAME (docs/recovery.md)',
   );
 }

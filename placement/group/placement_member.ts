@@ -24,7 +24,7 @@ import { LeaderTable } from '../view/leader_table.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
-import { leaderInitRetryMs, restoreIdIncrement } from '../limits.js';
+import { leaderInitRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
 import { GenerationCheck } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
@@ -37,6 +37,7 @@ import { RemovalWatch } from '../members/removal_watch.js';
 import { RouteFeed } from '../leader/route_feed.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { CommandOutcome } from '../state/commands.js';
+import { planSkipAfterRestore } from '../leader/restored_ids.js';
 import { slowMarksKey } from '../state/slow_marks.js';
 import type { StateChanges } from '../state/state_changes.js';
 import { Waiters } from './waiters.js';
@@ -556,10 +557,10 @@ export class PlacementMember {
    * Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces.
    */
   async #initializeLeader(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
-    // Newer snapshots of the stores know ids that this state lacks, and would drop the writes of a reused
-    // session as duplicates. This is proposed before any request can allocate an id.
-    if (this.options.lineage.acceptsRestore && !this.#hasSkippedIds && this.state.clusterId !== 0) {
-      await this.proposer.propose({ kind: 'allocateIds', count: restoreIdIncrement });
+    // This is proposed before any request can allocate an id.
+    const skip = this.#hasSkippedIds ? null : planSkipAfterRestore(this.state, this.options.lineage);
+    if (skip !== null) {
+      await this.proposer.propose(skip);
       this.#hasSkippedIds = true;
     }
     if (this.state.clusterId === 0) {

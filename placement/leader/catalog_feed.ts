@@ -99,6 +99,6 @@ export class CatalogFeed {
 const digestBytes = 16;
 const metaName = metaKey.toString('hex');
 
-function sumCounters({ nextId, metadataVersion }: MetaRecord): number {
-  return nextId + metadataVersion;
+function sumCounters({ nextId, metadataVersion, nextSessionIds }: MetaRecord): number {
+  return nextId + metadataVersion + (nextSessionIds?.plain ?? 0) + (nextSessionIds?.reserved ?? 0);
 }

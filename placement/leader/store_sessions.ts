@@ -31,6 +31,8 @@ export type SessionStart = Pick<StoreSessionRequest, 'acceptsPartialAllowances' 
 export interface StoreSession {
   readonly storeId: number;
   drained(): void;
+  /** Sends a frame even if no command or update is due. */
+  sendFrame(): void;
   close(): void;
 }
 
@@ -55,6 +57,7 @@ interface SessionState extends StoreSession {
   catalogDue: Set<string> | 'all';
   /** The sequence of the last range delete that was audited, until the store has been sent it. */
   auditedDue: number | undefined;
+  frameDue: boolean;
   blocked: boolean;
   /** True while the session waits for its turn to send, or sends. */
   isPumping: boolean;
@@ -131,10 +134,15 @@ export class StoreSessions {
       rankingsDue: true,
       catalogDue: this.#catalog.findMissing(start.catalogDigest),
       auditedDue: undefined,
+      frameDue: false,
       blocked: false,
       isPumping: false,
       drained: () => {
         session.blocked = false;
+        this.#pump(session);
+      },
+      sendFrame: () => {
+        session.frameDue = true;
         this.#pump(session);
       },
       close: () => {
@@ -263,6 +271,7 @@ export class StoreSessions {
   #maySend(session: SessionState): boolean {
     if (session.blocked || this.#byStore.get(session.storeId) !== session) return false;
     return (
+      session.frameDue ||
       session.queue.length > 0 ||
       session.dirtyStores.size > 0 ||
       session.membersDue ||
@@ -304,13 +313,14 @@ export class StoreSessions {
     if (catalog !== undefined) session.catalogDue = new Set();
     const auditedThrough = session.auditedDue;
     session.auditedDue = undefined;
+    session.frameDue = false;
     let count = 0;
     for (let weight = 0; count < session.queue.length && weight < commandsPerFrameMax; count++) {
       weight += commandWeight(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
     const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough, leaderRankings };
-    return { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, ...updates };
+    return { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, memberPositions: [], ...updates };
   }
 }
 

@@ -1,6 +1,7 @@
 import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
+import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
 import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import {
@@ -17,6 +18,8 @@ import { callOnce } from './member_connections.js';
 
 export interface GenerationCheckOptions {
   readonly runtime: Runtime;
+  readonly memberId: number;
+  readonly lineage: Pick<LineageTracker, 'check'>;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
@@ -28,7 +31,8 @@ export interface GenerationCheckOptions {
 
 /**
  * Asks the stores whether a recovery has replaced this member's group (INV-58). A majority of old members
- * would otherwise keep a leader and serve clients until the new leader's next notice.
+ * would otherwise keep a leader and serve clients until the new leader's next notice. The responses also
+ * expose a member that runs on an old copy of its directory (INV-73).
  *
  * A store confirms the member's generation by reporting in a session, or by responding to a check.
  *
@@ -129,7 +133,7 @@ export class GenerationCheck {
    * Asks the stores that do not report, in rotation. A result is true if its store has a later generation.
    */
   #askStores(): Promise<boolean>[] {
-    const { runtime, dialStore, state } = this.#options;
+    const { runtime, dialStore, state, memberId, lineage } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
     const from = this.#cursor < silent.length ? this.#cursor : 0;
     this.#cursor = from + generationCheckStoresMax;
@@ -143,7 +147,8 @@ export class GenerationCheck {
       const reply = await callOnce(dialStore(address), method, { withCatalog: false }, generationCheckMs);
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
-      this.#confirmedAtMs.set(storeId, runtime.nowMs());
+      const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
+      if (lineage.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
       return false;
     });
   }

@@ -1,10 +1,11 @@
 import { must } from '../../src/base/assert.js';
 import { placementRecoveryVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import { membersMax, recoveryCounterIncrements, replicaCountDefault } from '../limits.js';
+import { membersMax, replicaCountDefault } from '../limits.js';
 import { highestId } from '../operators/step.js';
 import { ClusterState } from '../state/cluster_state.js';
 import { excludeId, type IdRange } from '../state/id_ranges.js';
+import { skipAccessCounters, skipCounters } from '../state/skipped_ids.js';
 import { type MetaRecord, type ShardRecord, toShardRecord } from '../state/state_records.js';
 import type { Survivor } from './member_storage.js';
 import { findGaps, type ShardRange, reconcileShards, type ShardEvidence } from './reconcile_shards.js';
@@ -75,14 +76,7 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   if (absentStoreIds.length === 0) planMissingShards(state);
   copyShardRecords(state, source, survivor?.state ?? null);
   for (const entry of survivor?.state.metadata.list('', '') ?? []) state.metadata.set(entry);
-  const { rules } = source.access;
-  const skipped = recoveryCounterIncrements.records * generationsSince(input, source);
-  state.access.restore({
-    ...rules,
-    version: rules.version + recoveryCounterIncrements.versions * generationsSince(input, source),
-    lastTokenId: rules.lastTokenId + skipped,
-    lastUserNumber: rules.lastUserNumber + skipped,
-  });
+  state.access.restore(skipAccessCounters(source.access.rules, generationsSince(input, source)));
   return { state, memberId, isSurvivorBehind, absentStoreIds, ...keyspaces };
 }
 
@@ -163,7 +157,6 @@ function nextMeta(
 ): MetaRecord {
   const { survey, survivor, generation, member, wallMs } = input;
   const before = source.metaRecord;
-  const times = generationsSince(input, source);
   const lists = survey.stores.flatMap(({ memberList }) => memberList ?? []);
   const versions = [source.clusterVersion, ...survey.stores.map(({ clusterVersion }) => clusterVersion)];
   const highest = (first: number, others: readonly number[]): number => others.reduce((a, b) => Math.max(a, b), first);
@@ -171,41 +164,29 @@ function nextMeta(
     ...survey.stores.map(({ storeId }) => storeId),
     ...evidence.flatMap(({ shard }) => shard.replicas.map(({ storeId }) => storeId)),
   ];
-  const nextStoreId = 1 + highest(before.nextStoreId - 1, storeIds) + recoveryCounterIncrements.records * times;
-  const unknownStoreIds = [...(before.skippedStoreIds ?? []), { first: before.nextStoreId, last: nextStoreId - 1 }];
   const keyspaceIds = Array.from(state.keyspaces.all(), ({ keyspaceId }) => keyspaceId);
-  const nextKeyspaceId =
-    1 + highest(before.nextKeyspaceId - 1, keyspaceIds) + recoveryCounterIncrements.records * times;
+  const shardIds = evidence.map(({ shard }) => highestId(shard));
+  const nextMemberIds = lists.map((list) => list.nextMemberId);
+  const listVersions = lists.map((list) => list.version);
+  const known: MetaRecord = {
+    ...before,
+    nextId: 1 + highest(before.nextId - 1, shardIds),
+    nextStoreId: 1 + highest(before.nextStoreId - 1, storeIds),
+    nextKeyspaceId: 1 + highest(before.nextKeyspaceId - 1, keyspaceIds),
+    metadataVersion: Math.max(before.metadataVersion, survivor?.state.metaRecord.metadataVersion ?? 0),
+    nextMemberId: highest(before.nextMemberId, nextMemberIds),
+    membersVersion: highest(before.membersVersion, listVersions),
+  };
+  const skipped = skipCounters(known, generationsSince(input, source));
+  const { nextStoreId, nextKeyspaceId } = skipped;
+  const unknownStoreIds = [...(before.skippedStoreIds ?? []), { first: before.nextStoreId, last: nextStoreId - 1 }];
   const oldAddresses = [...source.members.all(), ...lists.flatMap(({ members }) => members)].map((m) => m.address);
   const oldMembers = [...new Set(oldAddresses)].map((address) => ({ address, removedAtMs: wallMs }));
-  const metadataVersion = Math.max(before.metadataVersion, survivor?.state.metaRecord.metadataVersion ?? 0);
   return {
-    ...before,
+    ...skipped,
     generation,
-    nextId:
-      1 +
-      highest(
-        before.nextId - 1,
-        evidence.map(({ shard }) => highestId(shard)),
-      ) +
-      recoveryCounterIncrements.ids * times,
-    nextStoreId,
     skippedStoreIds: Array.from(state.stores.all(), ({ storeId }) => storeId).reduce(excludeId, unknownStoreIds),
-    nextKeyspaceId,
     skippedKeyspaceIds: skippedKeyspaceIds(source, state, nextKeyspaceId),
-    metadataVersion: metadataVersion + recoveryCounterIncrements.ids * times,
-    nextMemberId:
-      highest(
-        before.nextMemberId,
-        lists.map((list) => list.nextMemberId),
-      ) +
-      recoveryCounterIncrements.members * times,
-    membersVersion:
-      highest(
-        before.membersVersion,
-        lists.map((list) => list.version),
-      ) +
-      recoveryCounterIncrements.versions * times,
     // The new leader notifies these addresses, so that an old member that returns stops.
     formerMembers: [...before.formerMembers, ...oldMembers]
       .filter(({ address }) => address !== member.address)

@@ -1,5 +1,4 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { sessionIdFor } from '../../src/access/session_owner.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import {
@@ -26,13 +25,13 @@ import {
   checkGeneration,
   checkOwner,
   checkRegistration,
-  findLineageError,
-  mayReclaimAddress,
   findTimingError,
   findVersionError,
   storeVersions,
 } from './store_checks.js';
+import { checkRegisteringDirectory, mayReclaimAddress } from './directory_checks.js';
 import { listRoutes, listStores } from './route_pages.js';
+import { allocateSession } from './session_ids.js';
 import { StoreFrameQueue } from './store_frame_queue.js';
 import { StoreSessionCall } from './store_session.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
@@ -73,9 +72,7 @@ export function placementService(member: PlacementMember): PlacementServer {
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
       checkGeneration(member, request);
       checkRegistration(request);
-      // The proposal rejects an unknown store or another directory, whose lineage must not be recorded.
-      const isKnown = member.state.stores.get(request.storeId)?.directoryId === request.directoryId;
-      const refusal = isKnown ? findLineageError(member, work, request) : null;
+      const refusal = checkRegisteringDirectory(member, work, request);
       const refused = refusal === null ? null : { storeId: 0, clusterId: 0, ...refusal };
       if (refused !== null && !mayReclaimAddress(member, work, request)) return refused;
       checkOwner(request, work);
@@ -98,8 +95,10 @@ export function placementService(member: PlacementMember): PlacementServer {
       const { count } = request;
       const session = request.session || isUnflaggedSessionRequest(request);
       if (count < 1 || count > (session ? 1 : idsPerCallMax)) rejectArgument('count', 'COUNT_OUT_OF_RANGE');
-      const firstId = await member.proposer.propose({ kind: 'allocateIds', count });
-      return { firstId: session ? sessionIdFor(firstId, caller.userNumber, caller.author.user) : firstId, count };
+      const firstId = session
+        ? allocateSession(member, caller)
+        : member.proposer.propose({ kind: 'allocateIds', count });
+      return { firstId: await firstId, count };
     }),
     getKeyspace: getKeyspaceHandler(member),
     lookupRoute: local(member, methods.lookupRoute, async ({ keyspaceId, encodedKey }, ctx) => {

@@ -4,8 +4,6 @@ import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js'
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
-import { judgeLineage } from '../../src/model/lineage.js';
-import type { Lineage } from '../../src/gen/skerry/v1/meta.js';
 import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
@@ -31,41 +29,6 @@ export function checkRegistration(request: RegisterStoreRequest): void {
     if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');
   }
   if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) rejectArgument('labels', 'LABEL_TWICE');
-}
-
-/**
- * Checks the lineage of a store's data directory, and records it (src/model/lineage.ts). The store needs the
- * `witnessed` lineage of a rejection to confirm that its directory is a copy.
- */
-export function findLineageError(
-  member: PlacementMember,
-  { sessions }: LeaderWork,
-  { storeId, lineage }: Pick<RegisterStoreRequest, 'storeId' | 'lineage'>,
-): { readonly error: TypedError; readonly witnessed?: Lineage | undefined } | null {
-  if (lineage === undefined) return null;
-  const witness = member.options.lineage.stores;
-  const admission = witness.admit(storeId, lineage, sessions.has(storeId));
-  if (admission === 'admitted') return null;
-  const witnessed = witness.recall(storeId);
-  if (admission === 'deferred') {
-    const message = `another process is still connected as store ${storeId}`;
-    return { error: { ...placementUnavailable(''), message }, witnessed };
-  }
-  const message = `store ${storeId} has run with another copy of its data directory`;
-  return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]), witnessed };
-}
-
-/**
- * An original whose copy placement has followed stays refused until a peer accepts it. Its peers dial the
- * recorded address, so it must get that address back once the copy has gone.
- */
-export function mayReclaimAddress(
-  { state, options }: PlacementMember,
-  { sessions }: LeaderWork,
-  { storeId, address, lineage }: RegisterStoreRequest,
-): boolean {
-  if (lineage === undefined || sessions.has(storeId) || state.stores.get(storeId)?.address === address) return false;
-  return judgeLineage(lineage, options.lineage.stores.recall(storeId)) === 'displaced';
 }
 
 /** A store may register any address, unless another connected store already advertises it. */

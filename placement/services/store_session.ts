@@ -11,15 +11,11 @@ import type { LeaderWork } from '../leader/leader_work.js';
 import { closingFrame, redirect, type StoreSession } from '../leader/store_sessions.js';
 import { largeFrameWork, waitingFramesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
+import { MemberPositions } from '../members/member_positions.js';
 import { authorizeRequest, findGenerationError, identifyCaller } from './call_guard.js';
+import { checkSessionDirectory } from './directory_checks.js';
 import type { StoreFrameQueue } from './store_frame_queue.js';
-import {
-  findForeignStoreError,
-  findLineageError,
-  findStoreError,
-  findTimingError,
-  findVersionError,
-} from './store_checks.js';
+import { findForeignStoreError, findStoreError, findTimingError, findVersionError } from './store_checks.js';
 
 type SessionStream = ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>;
 type WaitingFrame = StoreSessionRequest | DeferredRequest<StoreSessionRequest>;
@@ -50,6 +46,8 @@ export class StoreSessionCall {
   readonly #waiting: (WaitingFrame | null)[] = [];
   #session: StoreSession | null = null;
   #runId = 0;
+  /** Null if the store is too old to witness the members. */
+  #positions: MemberPositions | null = null;
   #isTaking = false;
   #isPaused = false;
   #hasBacklog = false;
@@ -130,6 +128,8 @@ export class StoreSessionCall {
       this.#open(work, frame);
     } else {
       member.options.lineage.stores.advance(this.#session.storeId, this.#runId, frame.logSequence ?? 0);
+      // The members' positions go out with every frame, and at the latest in response to a periodic report.
+      if (frame.store !== undefined && this.#positions?.hasChanged() === true) this.#session.sendFrame();
       work.frame(this.#session, frame);
     }
   }
@@ -140,22 +140,24 @@ export class StoreSessionCall {
     const rejection =
       authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
       findForeignStoreError(member, work, frame) ??
-      findGenerationError(member, frame.generation) ??
+      findGenerationError(member, frame.generation);
+    const refusal = rejection === null ? checkSessionDirectory(member, work, frame) : null;
+    const error =
+      rejection ??
+      refusal?.error ??
       findStoreError(member, frame.storeId) ??
       (frame.store === undefined ? null : findVersionError(member, frame.storeId, frame.store)) ??
       findTimingError(member, work, frame.storeId, frame.store?.raftTiming);
-    if (rejection !== null) {
-      this.#end(closingFrame(rejection));
+    if (error !== null) {
+      this.#end({ ...closingFrame(error), witnessed: refusal?.witnessed });
       return;
     }
-    const refusal = findLineageError(member, work, frame);
-    if (refusal !== null) {
-      this.#end({ ...closingFrame(refusal.error), ...refusal });
-      return;
-    }
+    if (frame.witnessedMembers !== undefined)
+      this.#positions = new MemberPositions(member.options, () => member.members());
     if (frame.lineage !== undefined) this.#runId = currentRunId(frame.lineage);
     const sink = {
-      write: (response: StoreSessionResponse) => !call.destroyed && call.write(response),
+      write: (response: StoreSessionResponse) =>
+        !call.destroyed && call.write({ ...response, memberPositions: this.#positions?.take() ?? [] }),
       end: () => this.#end(null),
     };
     if (this.#hasBacklog) work.firstFrameWaited();

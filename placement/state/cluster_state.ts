@@ -29,6 +29,7 @@ import type {
 import { defaultKeyspaceName, epochIsNewer, mayChooseAgain, toShardRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
 import { ShardTable } from './shard_table.js';
+import { skipAccessCounters, skipCounters } from './skipped_ids.js';
 import { StateChanges } from './state_changes.js';
 import { storeRemoved, StoreTable } from './store_table.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -137,6 +138,8 @@ export class ClusterState {
     markKeyspaceReady: ({ keyspaceId }) => this.#markKeyspaceReady(keyspaceId),
     updateShards: ({ shards }) => shards.filter((shard) => this.#updateShard(shard)).length,
     allocateIds: ({ count }) => this.#allocate(count),
+    allocateSession: (command) => this.#allocateSession(command),
+    skipIds: ({ restoredAtMs }) => this.#skipIds(restoredAtMs),
     startOperator: (command) => this.#startOperator(command),
     recordOperators: ({ operators }) => operators.filter((record) => this.#recordOperator(record)).length,
     recordFindings: ({ findings: scrubResults }) =>
@@ -488,6 +491,23 @@ export class ClusterState {
     this.#setMeta({ nextId: first + count });
     assert(this.#meta.nextId < Number.MAX_SAFE_INTEGER, 'ids stay below 2^53');
     return first;
+  }
+
+  #allocateSession({ sessionKind, atLeast }: StateCommand<'allocateSession'>): number {
+    const { nextId, nextSessionIds = { plain: nextId, reserved: nextId } } = this.#meta;
+    const id = Math.max(nextSessionIds[sessionKind], atLeast);
+    this.#setMeta({ nextSessionIds: { ...nextSessionIds, [sessionKind]: id + 1 } });
+    return id;
+  }
+
+  #skipIds(restoredAtMs: number): number {
+    if (restoredAtMs <= (this.#meta.restoredAtMs ?? 0)) return 0;
+    this.#setMeta({ ...skipCounters(this.#meta, 1), restoredAtMs });
+    this.access.restore(skipAccessCounters(this.access.rules, 1));
+    this.#changes.access = true;
+    // The version of the member list has changed.
+    for (const { memberId } of this.members.all()) this.#changes.members.add(memberId);
+    return 0;
   }
 
   #setMeta(changed: Partial<MetaRecord>): void {

@@ -1,3 +1,4 @@
+import type { SessionKind } from '../../src/access/session_owner.js';
 import type { VersionRange } from '../../src/model/cluster_version.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
@@ -86,6 +87,10 @@ export type PlacementCommand =
   | { readonly kind: 'updateShards'; readonly shards: readonly Shard[] }
   /** Result: the first of `count` ids. */
   | { readonly kind: 'allocateIds'; readonly count: number }
+  /** Result: the next id of that kind of session, or `atLeast` if that is higher. */
+  | { readonly kind: 'allocateSession'; readonly sessionKind: SessionKind; readonly atLeast: number }
+  /** Skips the ids that may have been allocated before a restore, once for each restore. Result: 0. */
+  | { readonly kind: 'skipIds'; readonly restoredAtMs: number }
   /**
    * Records a requested operator together with the shard's new target. A target with 0 voters restores the
    * keyspace's default, and null leaves the target unchanged. Result: the operator id.

@@ -1,3 +1,4 @@
+import type { SessionKind } from '../../src/access/session_owner.js';
 import type { ClusterVersion } from '../../src/model/cluster_version.js';
 import type { Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
@@ -93,6 +94,10 @@ export interface MetaRecord {
   readonly clusterId: number;
   /** The next id of a shard, replica or operator. */
   readonly nextId: number;
+  /** The next id of each kind of session. Before cluster version 9, sessions take their ids from `nextId`. */
+  readonly nextSessionIds?: Readonly<Record<SessionKind, number>>;
+  /** The time of the last accepted restore for which the counters have skipped ids. */
+  readonly restoredAtMs?: number;
   readonly nextStoreId: number;
   readonly nextKeyspaceId: number;
   /** Version of the last change of the metadata table. */

@@ -30,13 +30,17 @@ export class StoreTable extends RecordTable<StoreRecord> {
     return this.byId.get(this.#idByAddress.get(address) ?? 0);
   }
 
+  withDirectory(directoryId: string): StoreRecord | undefined {
+    return this.byId.get(this.#idByDirectory.get(directoryId) ?? 0);
+  }
+
   /**
    * Finds a registering store by its id, or by its directory if the id is 0. Returns undefined for a new
    * store.
    * @throws TypedFailure if the store may not register
    */
   registrant(storeId: number, directoryId: string): StoreRecord | undefined {
-    const store = storeId === 0 ? this.byId.get(this.#idByDirectory.get(directoryId) ?? 0) : this.find(storeId);
+    const store = storeId === 0 ? this.withDirectory(directoryId) : this.find(storeId);
     if (store === undefined) {
       if (this.byId.size >= storesMax)
         rejectPrecondition('TOO_MANY_STORES', `a cluster can have at most ${storesMax} stores: remove one first`);

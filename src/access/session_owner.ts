@@ -28,12 +28,23 @@ export const serverNumber = -1;
  */
 const reservedFrom = 2 ** 52;
 const nameHashes = 1_024;
-/** Only more than a dozen placement recoveries use up these ids. Sessions are then no longer reserved. */
-const reservableIds = reservedFrom / (nameHashes * ownerTags);
+
+export type SessionKind = 'plain' | 'reserved';
+
+/** The number of ids of each kind. Once the reserved ones are used up, sessions are no longer reserved. */
+export const sessionIdCounts: Readonly<Record<SessionKind, number>> = {
+  plain: reservedFrom / ownerTags,
+  reserved: reservedFrom / (nameHashes * ownerTags),
+};
+
+/** Returns the kind of session that a caller gets. */
+export function sessionKindFor(userNumber: number, userName: string): SessionKind {
+  return userNumber === 0 && userName !== '' ? 'reserved' : 'plain';
+}
 
 /** `userName` is the name in the caller's credentials, or empty if it has none. */
 export function sessionIdFor(id: number, userNumber: number, userName = ''): number {
-  if (userNumber === 0 && userName !== '' && id < reservableIds) {
+  if (sessionKindFor(userNumber, userName) === 'reserved' && id < sessionIdCounts.reserved) {
     return reservedFrom + (id * nameHashes + hashName(userName)) * ownerTags + unownedTag;
   }
   // From an id of 2^42, an unowned session looks reserved, which only restricts who may use it.

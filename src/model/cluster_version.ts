@@ -12,7 +12,7 @@
  *   6  standby keyspaces; leader fallbacks, stores that never lead, and nested spread in policies
  *   7  the lineage of a standby, and the address of its peer
  *   8  placement drops a large keyspace with several commands
- *   9  the timeline of a shard's history
+ *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -84,6 +84,9 @@ export const scaledLimitsVersion: number = gradualDropVersion;
 
 /** The first version in which a recovery or an accepted restore starts a new timeline in a shard. */
 export const timelineVersion = 9;
+
+/** The first version in which session ids follow the clock, and a restore skips all kinds of ids. */
+export const uniqueIdsVersion = 9;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -5,13 +5,18 @@ import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
  *
  * Raft relies on a server's disk to remember its votes and acknowledgements, which a copy has forgotten.
  * Every start of a server begins a run at the end of its Raft log. The runs form the lineage of the
- * directory. Other servers, the witnesses, remember the lineage and how far its last run has come.
+ * directory. Other servers, the witnesses, remember the lineage and how far its last run has come. Servers of
+ * one kind witness each other, and stores and placement members witness the other kind.
  *
  *     original   run A ──────────●──────────▶ 200 ─ run B ──▶ 260
  *     copy                   100 └─ run C ──▶
  *
  * Run C began at 100, although run A reached 200, so it is on a copy. A witness of any position after 100
  * can prove that. A record that is out of date proves less, but never contradicts the original.
+ *
+ * Two kinds of copy have no such fork. An image from before the log existed creates a second log under the
+ * same id. A machine that is reverted with its memory continues in the same run, but a witness then remembers
+ * a position that the process has never sent to it.
  */
 
 /** The runs that a lineage keeps. A witness that has missed all of them compares only the positions. */
@@ -34,8 +39,9 @@ export type LineageVerdict = 'continues' | 'copy' | 'original' | 'displaced';
 
 /** Compares the lineage that a server presents with the one that a witness remembers for the same id. */
 export function judgeLineage(presented: Lineage, witnessed: Lineage | undefined): LineageVerdict {
-  // Another log is not a copy. The directory ids and the replicas' own checks deal with lost disks.
-  if (presented.logId !== witnessed?.logId || presented.restoredAtMs > witnessed.restoredAtMs) return 'continues';
+  if (witnessed === undefined) return 'continues';
+  if (presented.logId !== witnessed.logId) return judgeOtherLog(presented, witnessed);
+  if (presented.restoredAtMs > witnessed.restoredAtMs) return 'continues';
   const common = presented.runs.findLast((run) => witnessed.runs.some(({ runId }) => runId === run.runId));
   const [own, other] = [findSuccessor(presented, common), findSuccessor(witnessed, common)];
   const reached = own?.startSequence ?? presented.sequence;
@@ -47,6 +53,18 @@ export function judgeLineage(presented: Lineage, witnessed: Lineage | undefined)
   if (common === undefined && mayHaveForgotten) return 'copy';
   if (own !== undefined && isOnCopy(own, other)) return 'copy';
   return presented.acceptedSequence > other.startSequence ? 'original' : 'displaced';
+}
+
+/** Of two logs under one id, the later one lacks everything that the server did with the first. */
+function judgeOtherLog(presented: Lineage, witnessed: Lineage): LineageVerdict {
+  // An administrator can replace a log, by recovering placement or by accepting a restore.
+  const lead =
+    (presented.generation ?? 0) - (witnessed.generation ?? 0) || presented.restoredAtMs - witnessed.restoredAtMs;
+  if (lead > 0) return 'continues';
+  // Earlier releases dated no log and let a server replace its own, which a witness may have missed.
+  if (presented.createdAtMs === undefined && witnessed.createdAtMs === undefined) return 'continues';
+  if (lead < 0 || (presented.createdAtMs ?? 0) >= (witnessed.createdAtMs ?? 0)) return 'copy';
+  return presented.acceptedSequence > 0 ? 'original' : 'displaced';
 }
 
 /** Returns the run after `common`, or the first run if there is no common one. */

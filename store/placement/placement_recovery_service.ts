@@ -78,7 +78,11 @@ async function describe(
   const catalog = withCatalog ? await readCatalog(options) : null;
   return {
     error: undefined,
-    store: { ...description(), supportedVersions: undefined },
+    store: {
+      ...description(),
+      supportedVersions: undefined,
+      witnessedMembers: store.session.witnessedMembers(),
+    },
     clusterVersion: store.clusterVersion,
     memberList: store.addresses.memberList,
     connected: store.session.connected,

@@ -9,6 +9,7 @@ import {
   StoreSessionRequest,
   type StoreSessionResponse,
 } from '../../src/gen/skerry/v1/placement.js';
+import type { WitnessedMembers } from '../../src/gen/skerry/v1/meta.js';
 import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { ActivityReports } from '../activity/activity_reports.js';
@@ -40,7 +41,7 @@ interface PlacementSessionOptions extends Pick<
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
-  readonly lineage: Pick<StoreParts['lineage'], 'present' | 'check' | 'sequence'>;
+  readonly lineage: Pick<StoreParts['lineage'], 'present' | 'check' | 'reportPosition' | 'members'>;
   readonly catalog: Pick<StoredCatalog, 'update' | 'digest'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
@@ -96,6 +97,11 @@ export class PlacementSession {
     this.#connect(this.#options.members.current);
   }
 
+  /** What this store remembers of the members' data directories. */
+  witnessedMembers(): WitnessedMembers {
+    return { byMemberId: this.#options.lineage.members.recallAll() };
+  }
+
   /** Sends the store's report without waiting for the next interval. */
   reportNow(): void {
     this.#send({ store: this.#options.storeReport() });
@@ -145,7 +151,7 @@ export class PlacementSession {
   }
 
   #connect(address: string): void {
-    const { connector, reports, activity, audit } = this.#options;
+    const { connector, reports, activity, audit, lineage } = this.#options;
     this.#connection = connector.openSession(address, {
       frame: (response) => this.#receive(address, response),
       closed: (reason) => this.#onClosed(address, reason),
@@ -156,7 +162,8 @@ export class PlacementSession {
     this.#send({
       store: this.#options.storeReport(),
       held: reports.held(),
-      lineage: this.#options.lineage.present(),
+      lineage: lineage.present(),
+      witnessedMembers: this.witnessedMembers(),
       acceptsPartialAllowances: true,
       catalogDigest: this.#options.catalog.digest,
     });
@@ -176,6 +183,7 @@ export class PlacementSession {
 
   #receive(address: string, response: StoreSessionResponse): void {
     const { members, addresses, access, lineage, fatal } = this.#options;
+    lineage.members.follow(response.memberPositions);
     if (response.error !== undefined) {
       lineage.check(response.witnessed, 'placement');
       this.#onRejected(address, response.error);
@@ -278,7 +286,7 @@ export class PlacementSession {
       clusterId,
       storeId,
       generation: members.generation,
-      logSequence: lineage.sequence,
+      logSequence: this.connected ? lineage.reportPosition() : undefined,
     });
   }
 }

@@ -31,6 +31,12 @@ export class PlacementRejection extends Error {
     super(typed.message);
     this.typed = typed;
   }
+
+  /** The reason of a failed precondition, or null for any other error. */
+  get reason(): string | null {
+    const { detail } = this.typed;
+    return detail?.$case === 'failedPrecondition' ? detail.value.reason : null;
+  }
 }
 
 /** The description that a store sends when it registers. */
@@ -73,16 +79,27 @@ export class Registration {
     return this.#options.store().address;
   }
 
-  /** Requests the ids of a new store, and retries indefinitely. @throws PlacementRejection */
-  async waitForIds(): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
-    const { connector } = this.#options;
+  /**
+   * Requests the ids of a new store, and retries indefinitely. `renewDirectoryId` is called if the directory
+   * is an image from before another store registered with it. It has no data, so it joins as a new store.
+   * @throws PlacementRejection
+   */
+  async waitForIds(
+    renewDirectoryId: () => void,
+  ): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
+    const { connector, logger } = this.#options;
     const { clusterId, clusterVersion = initialClusterVersion } = await this.#callPlacement((member) =>
       connector.bootstrap(member),
     );
     // Placement checks this as well, unless it is too old to know about versions.
     const conflict = versionConflict('this store', supportedVersions, clusterVersion);
     if (conflict !== null) throw new PlacementRejection(failedPrecondition('VERSION_UNSUPPORTED', conflict));
-    const { storeId } = await this.#register({ clusterId });
+    const { storeId } = await this.#register({ clusterId }).catch((error: unknown) => {
+      if (!(error instanceof PlacementRejection && error.reason === 'DIRECTORY_DUPLICATED')) throw error;
+      logger.warn({ reason: error.message }, 'this data directory is a copy without data; joining as a new store');
+      renewDirectoryId();
+      return this.#register({ clusterId });
+    });
     return { clusterId, storeId, clusterVersion };
   }
 
@@ -126,8 +143,7 @@ export class Registration {
     const { runtime, logger, onRejected } = this.#options;
     if (this.#stopped) return;
     if (!(error instanceof PlacementRejection)) throw error;
-    const { detail } = error.typed;
-    if (detail?.$case !== 'failedPrecondition' || detail.value.reason !== 'ADDRESS_TAKEN') {
+    if (error.reason !== 'ADDRESS_TAKEN') {
       onRejected(error);
       return;
     }
@@ -142,7 +158,12 @@ export class Registration {
   #register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
     const { connector, store, members } = this.#options;
     return this.#callPlacement((member) => {
-      const current = { supportedVersions, generation: members.generation, lineage: this.#lineage?.present() };
+      const lineage = this.#lineage;
+      const lineages = lineage && {
+        lineage: lineage.present(),
+        witnessedMembers: { byMemberId: lineage.members.recallAll() },
+      };
+      const current = { supportedVersions, generation: members.generation, ...lineages };
       return connector.registerStore(member, { ...store(), ...change, ...current });
     });
   }

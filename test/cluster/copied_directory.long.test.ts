@@ -1,4 +1,4 @@
-import { cpSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
@@ -6,10 +6,11 @@ import { exitCodes } from '../../src/base/config/exit_codes.js';
 import { connect } from '../../src/client/index.js';
 import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
+import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { until } from '../placement/support/running_members.js';
 
 const flags: string[] = [];
-const cluster = await startLocalCluster({ placements: 3, storeFlags: () => flags, placementFlags: flags });
+const cluster = await startLocalCluster({ placements: 3, storeFlags: () => flags });
 t.teardown(() => cluster.stop());
 await cluster.createKeyspace('default');
 const servers = [...cluster.placements, ...cluster.stores];
@@ -57,18 +58,40 @@ for (const kind of [cluster.stores, cluster.placements]) {
   });
 }
 
-await t.test('all servers start from copies of different ages with --accept-restore', async (t) => {
-  // A member that lags would form a majority with the old copy, which then needs a recovery of placement.
-  await writeWith(must(cluster.placements[0], 'a member'), cluster.placements);
-  await Promise.all(servers.map((server) => server.stop()));
-  const [store, member] = [cluster.stores[1], cluster.placements[1]];
-  if (store === undefined || member === undefined) throw new Error('three servers');
-  for (const server of [store, member]) copyDirectory(server, '.old', '');
-  flags.push('--accept-restore', 'drill');
-  await Promise.all(servers.map((server) => server.start()));
+await t.test('all servers are restored from copies of different ages, by the steps of the manual', async (t) => {
   const kv = await connect({ ...cluster.connection, timeoutMs: 60_000 });
   t.teardown(() => kv.close());
-  t.equal((await kv.get(store.name)).value, 4);
-  await writeWith(member, cluster.placements);
-  t.ok(servers.every(({ running }) => running));
+  for (const [at, server] of servers.entries()) {
+    await kv.set('progress', at);
+    await server.stop();
+    copyDirectory(server, '', '.snapshot');
+    await server.start();
+  }
+  const lost = await cluster.withAdmin((admin) => admin.createKeyspace('lost'));
+  await Promise.all(servers.map((server) => server.stop()));
+  for (const server of servers) copyDirectory(server, '.snapshot', '');
+
+  flags.push('--accept-restore', 'drill');
+  await Promise.all(cluster.stores.map((store) => store.start()));
+  const member = must(cluster.placements[0], 'a member');
+  const members = cluster.placementAddresses.map((address, at) => [at + 1, address]);
+  const config = join(cluster.dataDir, 'placement.yaml');
+  const dataDir = join(cluster.dataDir, member.name);
+  writeFileSync(config, JSON.stringify({ member_id: 1, members: Object.fromEntries(members), data_dir: dataDir }));
+  const plan = await runSkerry(['recover', 'placement', 'plan', '--config', config]);
+  const command = /skerry (recover placement apply .*) "(.*)"/.exec(plan.stdout.toString() + plan.stderr);
+  const [, words = '', sentence = ''] = must(command, `a command in the plan: ${plan.stderr}`);
+  t.equal((await runSkerry([...words.split(' '), sentence])).code, 0);
+  await member.start();
+
+  const restored = await connect({ ...cluster.connection, timeoutMs: 60_000 });
+  t.teardown(() => restored.close());
+  t.equal((await restored.get(must(cluster.stores[1], 'a store').name)).value, 4);
+  // The two newest snapshots of the stores have this write, so every majority has it.
+  t.ok(Number((await restored.get('progress')).value) >= servers.length - 2);
+  await restored.set('progress', 'restored');
+  t.equal((await restored.get('progress')).value, 'restored');
+  const created = await cluster.withAdmin((admin) => admin.createKeyspace('new'));
+  t.ok(created.keyspaceId > lost.keyspaceId, 'the id of the lost keyspace is not used again');
+  t.ok([member, ...cluster.stores].every(({ running }) => running));
 });

@@ -69,7 +69,11 @@ export class MessageMaker {
   #write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number, scope: string): void {
     const known = this.#known[name];
     const tag = number << 3;
-    if (type === 'TYPE_MESSAGE' && !(`${scope}.${typeName.split('.').at(-1)}` in types)) {
+    if (name === 'byMemberId') {
+      const lineage = this.message('Lineage', depth + 1, scope);
+      const entry = new BinaryWriter().uint32(8).uint64(this.pick(numbers)).uint32(18).bytes(lineage);
+      writer.uint32(tag | 2).bytes(entry.finish());
+    } else if (type === 'TYPE_MESSAGE' && !(`${scope}.${typeName.split('.').at(-1)}` in types)) {
       // An entry of a map of strings.
       const entry = new BinaryWriter().uint32(10).bytes(this.key()).uint32(18).bytes(this.key());
       writer.uint32(tag | 2).bytes(entry.finish());

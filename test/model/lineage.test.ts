@@ -6,6 +6,7 @@ import { lineageOf } from './lineages.js';
 const at = (sequence: number, lineage: Lineage): Lineage => ({ ...lineage, sequence });
 const accepted = (lineage: Lineage): Lineage => ({ ...lineage, acceptedSequence: lineage.sequence });
 const restored = (restoredAtMs: number, lineage: Lineage): Lineage => ({ ...lineage, restoredAtMs });
+const created = (createdAtMs: number, lineage: Lineage): Lineage => ({ ...lineage, createdAtMs });
 /** A lineage that has forgotten its earlier runs in a crash loop. */
 const looping = (sequence: number): Lineage =>
   lineageOf(...Array.from({ length: lineageRunsMax }, (_, i) => [100 + i, sequence] as const));
@@ -14,6 +15,7 @@ const first = [1, 0] as const;
 const running = at(200, lineageOf(first));
 const restarted = at(260, lineageOf(first, [2, 200]));
 const clone = at(500, lineageOf(first, [3, 100]));
+const secondLog = created(5, { ...lineageOf([5, 0]), logId: 'second' });
 
 const cases: [string, Lineage, Lineage | undefined, LineageVerdict][] = [
   ['a server that the witness has never seen', clone, undefined, 'continues'],
@@ -24,7 +26,9 @@ const cases: [string, Lineage, Lineage | undefined, LineageVerdict][] = [
   ['a crash loop that has displaced the witnessed run', looping(200), running, 'continues'],
   ['a directory that has lost its list of runs', lineageOf([5, 260]), restarted, 'continues'],
   ['a restored directory that has lost its list of runs', lineageOf([5, 260]), restored(9, restarted), 'continues'],
-  ['a new log under the same id', { ...lineageOf([5, 0]), logId: 'new' }, running, 'continues'],
+  ['a log that an earlier release has replaced', { ...lineageOf([5, 0]), logId: 'new' }, running, 'continues'],
+  ['a second log that an administrator accepted', restored(9, secondLog), created(1, running), 'continues'],
+  ['the log of a placement recovery', { ...secondLog, generation: 1 }, restored(9, running), 'continues'],
   ['a restore that an administrator accepted', restored(9, clone), restarted, 'continues'],
 
   ['a copy that lacks one witnessed batch', lineageOf(first, [3, 199]), running, 'copy'],
@@ -36,6 +40,9 @@ const cases: [string, Lineage, Lineage | undefined, LineageVerdict][] = [
   ['a copy from before all runs that the witness knows', clone, at(900, looping(800)), 'copy'],
   ['a copy from a release without lineages', lineageOf([3, 100]), at(200, lineageOf([2, 150])), 'copy'],
   ['a machine whose memory was restored too', at(150, running), running, 'copy'],
+  ['a second log under the same id', accepted(at(500, secondLog)), created(1, running), 'copy'],
+  ['a second log beside one of an earlier release', secondLog, running, 'copy'],
+  ['a log that a placement recovery has replaced', created(1, running), { ...secondLog, generation: 1 }, 'copy'],
   ['a copy from before an accepted restore', accepted(restarted), restored(9, clone), 'copy'],
   ['a copy from after an accepted restore', restored(9, clone), restored(9, running), 'copy'],
 
@@ -48,6 +55,8 @@ const cases: [string, Lineage, Lineage | undefined, LineageVerdict][] = [
     at(500, lineageOf([3, 100])),
     'original',
   ],
+  ['an original, after a second log', accepted(created(1, looping(200))), secondLog, 'original'],
+  ['an original that no server has accepted, after a second log', created(1, running), secondLog, 'displaced'],
   ['an original that no server has accepted since', { ...running, acceptedSequence: 100 }, clone, 'displaced'],
   ['a delayed message of an earlier run', accepted(at(199, running)), restarted, 'displaced'],
 ];

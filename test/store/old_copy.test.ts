@@ -5,7 +5,7 @@ import { lineageRunsMax } from '../../src/model/lineage.js';
 import { logDirectory, type Machine, type Storage } from '../../src/testing/machines/machine.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { cloneStore } from '../sim/directory_copies.js';
-import { furtherTest } from '../support/rounds.js';
+import { furtherTest, variants } from '../support/rounds.js';
 
 /** Long enough for a log to advance, and for its witnesses to save that. */
 const witnessedMs = 7_000;
@@ -64,6 +64,37 @@ for (const witness of ['a peer', 'placement'] as const) {
     await untilRefused(follower);
     machine?.powerCut();
     // The directory remembers the refusal, so no witness is needed.
+    await untilRefused(follower);
+    restore(follower, latest);
+    await untilHealthy();
+  });
+}
+
+for (const hasLed of variants([true, false])) {
+  const leader = hasLed ? 'has heard from it' : 'has never heard from it';
+  t.test(`an image from before a store registered joins as a new store, if the leader ${leader}`, async (t) => {
+    const { clock, cluster, follower, write } = await start(t, hasLed ? 1 : 3);
+    const { storeId } = follower;
+    await write();
+    follower.takeFirstImage()();
+    if (!hasLed) cluster.placements.find(({ member }) => member === cluster.placementLeader())?.kill();
+    await clock.advance(witnessedMs);
+    t.equal(cluster.placementLeader()?.options.lineage.stores.recall(storeId) !== undefined, hasLed);
+    follower.boot();
+    await clock.until(() => follower.state === 'running', 'the store runs');
+    t.equal(follower.storeId, 4);
+  });
+}
+
+for (const witness of ['a peer', 'placement'] as const) {
+  furtherTest(t, `${witness} refuses a store that has its id, but a new log`, async (t) => {
+    const { cluster, member, follower, write, untilRefused, untilHealthy } = await start(t);
+    await write();
+    for (const machine of cluster.machines) machine.powerCut();
+    const latest = follower.copyStorage();
+    const { disk } = cluster.newStore('empty:1').copyStorage();
+    (witness === 'placement' ? member(0) : cluster.stores.find((one) => one !== follower))?.boot();
+    restore(follower, { ...latest, disk });
     await untilRefused(follower);
     restore(follower, latest);
     await untilHealthy();

@@ -7,16 +7,16 @@ export const protocolVersion = 1;
 
 /** The part of a LineageTracker (src/consensus/log/lineage) that keeps copies of data directories out. */
 export interface LineageGuard {
-  readonly sequence: number;
   readonly isRefused: boolean;
   readonly peers: {
     recall(hostId: number): Lineage | undefined;
     admit(hostId: number, presented: Lineage, isConnected: boolean): 'admitted' | 'deferred' | 'refused';
     advance(hostId: number, runId: number, sequence: number): void;
   };
-  present(): Lineage;
+  present(peerId: number): Lineage;
+  reportPosition(peerId: number): number;
   noteAccepted(): void;
-  check(witnessed: Lineage | undefined, witness: string): boolean;
+  check(witnessed: Lineage | undefined, witness: string, peerId: number): boolean;
 }
 
 export interface HostIdentity {
@@ -48,7 +48,7 @@ export function exchangeHelloTo(self: HostIdentity, toId: number): Hello {
   const { lineage } = self;
   return lineage === undefined
     ? hello
-    : { ...hello, lineage: lineage.present(), witnessed: lineage.peers.recall(toId) };
+    : { ...hello, lineage: lineage.present(toId), witnessed: lineage.peers.recall(toId) };
 }
 
 /** Both rejections end when a process exits, so the dialler retries as after a lost connection. */
@@ -68,7 +68,7 @@ export function checkLineages(
   const { fromId } = hello;
   const copied = (id: number): HandshakeRejection =>
     reject(directoryCopied, `host ${id} has run with another copy of its data directory`);
-  if (!lineage.check(hello.witnessed, `host ${fromId}`)) return copied(hostId);
+  if (!lineage.check(hello.witnessed, `host ${fromId}`, fromId)) return copied(hostId);
   if (hello.refuses === true) return reject(directoryCopied, `host ${fromId} suspects a copied data directory`);
   const admission = hello.lineage === undefined ? 'admitted' : lineage.peers.admit(fromId, hello.lineage, isConnected);
   if (admission === 'deferred') return reject(stillConnected, `another process is still connected as host ${fromId}`);

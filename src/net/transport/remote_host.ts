@@ -167,7 +167,7 @@ export class RemoteHost {
   flush(): void {
     while (this.#state === 'up' && !this.#blocked) {
       const waiting = this.#outbox.length;
-      const frame = this.#outbox.takeFrame(this.#context.self.lineage?.sequence);
+      const frame = this.#outbox.takeFrame(this.#context.self.lineage?.reportPosition(this.hostId));
       if (frame === null) return;
       this.#counts.messagesSent += waiting - this.#outbox.length;
       this.#write(frame);

@@ -3,7 +3,7 @@ import { silentLogger } from '../../base/logger.js';
 import { Prng } from '../../base/prng.js';
 import { toError } from '../../base/thrown.js';
 import { MemoryEngine } from '../../storage/memory/memory_engine.js';
-import { LineageTracker } from '../../consensus/log/lineage/lineage_tracker.js';
+import { type LineageOptions, LineageTracker } from '../../consensus/log/lineage/lineage_tracker.js';
 import { openRaftLog } from '../../consensus/log/raft_log.js';
 import { type DiskOperation, MemoryDisk } from '../simulated/memory_disk.js';
 import { type MemoryNetwork, MemoryTransport } from '../simulated/memory_network/memory_network.js';
@@ -195,11 +195,13 @@ export abstract class Machine {
     runtime: VirtualRuntime,
     network: MemoryNetwork,
     host: { readonly hostId: number; readonly clusterId: number; readonly incarnation: number },
+    origin: Pick<LineageOptions, 'wasRegistered' | 'generation'>,
   ) {
     const common = { runtime, logger: silentLogger };
     const { disk, log } = await this.openLog(runtime, this.logPath);
     const lineage = await LineageTracker.open({
       ...common,
+      ...origin,
       disk,
       directory: this.logPath,
       log,

@@ -64,7 +64,8 @@ export class PlacementMachine extends Machine {
   isSwitchedOff = false;
   recovery: Recovery | null = null;
   transportId = firstTransportId;
-  #isRecovered = false;
+  /** The generation that a recovery on this machine began. */
+  #recoveredGeneration: number | undefined;
   /** The contents of the identity file of a member that has joined. */
   #joined: { readonly clusterId: number } | null = null;
   /**
@@ -84,12 +85,13 @@ export class PlacementMachine extends Machine {
     if (this.recovery !== null) await this.#recover(runtime, this.recovery);
     const { net, placementAddresses } = this.environment;
     let members: readonly MemberAddress[] = placementAddresses.map((address, at) => ({ memberId: at + 1, address }));
-    if (this.#isRecovered) members = [{ memberId: this.memberId, address: this.name }];
+    const generation = this.#recoveredGeneration;
+    if (generation !== undefined) members = [{ memberId: this.memberId, address: this.name }];
     else if (!placementAddresses.includes(this.name)) members = await this.#join(runtime);
     const { memberId, transportId } = this;
     const joined = this.#joined;
     const host = { hostId: memberId, clusterId: transportId, incarnation: ++this.#incarnation };
-    const parts = await this.raftParts(runtime, net.placementRaft, host);
+    const parts = await this.raftParts(runtime, net.placementRaft, host, { generation });
     const member = await PlacementMember.open({
       runtime,
       logger: silentLogger,
@@ -137,7 +139,7 @@ export class PlacementMachine extends Machine {
     this.logPath = logPath;
     this.transportId = transportId;
     this.#joined = { clusterId: state.clusterId };
-    this.#isRecovered = true;
+    this.#recoveredGeneration = state.generation;
     this.recovery = null;
     recovery.done(group);
   }

@@ -41,6 +41,15 @@ export class StoreMachine extends Machine {
     this.#incarnation = original.#incarnation;
   }
 
+  /** Returns a function that resets the machine to an image from just before it registered. */
+  takeFirstImage(): () => void {
+    const directoryId = this.#directoryId;
+    return () => {
+      this.loseDisk();
+      this.#directoryId = directoryId;
+    };
+  }
+
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
     const { net } = this.environment;
     const incarnation = ++this.#incarnation;
@@ -54,10 +63,12 @@ export class StoreMachine extends Machine {
       store: () => this.#asRegistered(),
       onRejected: (rejection) => this.#onRejected(runtime, rejection),
     });
-    if (this.storeId === 0) Object.assign(this, await registration.waitForIds());
+    const wasRegistered = this.storeId !== 0;
+    const renewDirectoryId = (): void => void (this.#directoryId = this.#newDirectoryId());
+    if (!wasRegistered) Object.assign(this, await registration.waitForIds(renewDirectoryId));
     const { clusterId, storeId } = this;
     const host = { hostId: storeId, clusterId, incarnation };
-    const { log: raftLog, ...parts } = await this.raftParts(runtime, net.storeRaft, host);
+    const { log: raftLog, ...parts } = await this.raftParts(runtime, net.storeRaft, host, { wasRegistered });
     const store = await Store.open({
       clusterId,
       storeId,

@@ -147,6 +147,8 @@ const lineage = record({
   sequence: id,
   acceptedSequence: id,
   restoredAtMs: id,
+  createdAtMs: fc.option(id, { nil: undefined }),
+  generation: fc.option(id, { nil: undefined }),
 });
 const hello = record({
   clusterId: id,

@@ -51,7 +51,7 @@ function worldOf(answer: (address: string, at: number) => TypedError | undefined
 /** Registers against members that return these errors and then succeed. Returns the contacted addresses. */
 async function ask(answers: readonly TypedError[]): Promise<readonly string[]> {
   const { clock, registration, asked } = worldOf((_address, at) => answers[at]);
-  await clock.resolve(registration.waitForIds());
+  await clock.resolve(registration.waitForIds(() => t.fail('the directory is new')));
   return asked;
 }
 
@@ -69,7 +69,12 @@ t.test('concurrent failures at one member advance to the next member only once',
   const { clock, registration, asked } = worldOf((address) =>
     address === 'a:1' ? placementUnavailable('') : undefined,
   );
-  await clock.resolve(Promise.all([registration.waitForIds(), registration.waitForIds()]));
+  await clock.resolve(
+    Promise.all([
+      registration.waitForIds(() => t.fail('the directory is new')),
+      registration.waitForIds(() => t.fail('the directory is new')),
+    ]),
+  );
   t.strictSame(asked, ['a:1', 'a:1', 'b:1', 'b:1']);
 });
 

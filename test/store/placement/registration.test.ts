@@ -44,7 +44,7 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
 
 t.test('a new store gets its ids', async (t) => {
   const { clock, registration } = worldOf([]);
-  t.strictSame(await clock.resolve(registration.waitForIds()), {
+  t.strictSame(await clock.resolve(registration.waitForIds(() => t.fail('the directory is new'))), {
     clusterId: 7,
     storeId: 3,
     clusterVersion: { active: 2, required: 2 },
@@ -55,7 +55,7 @@ for (const version of [0, 10]) {
   t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
     const { clock, registration, reported } = worldOf([], { active: version, required: version });
     const message = new RegExp(`supports cluster versions 1 to 9, but the cluster has version ${version}`);
-    await assertRejects(t, clock.resolve(registration.waitForIds()), message);
+    await assertRejects(t, clock.resolve(registration.waitForIds(() => t.fail('the directory is new'))), message);
     t.strictSame(reported, []);
   });
 }

@@ -17,6 +17,7 @@ import { del, delRange, MachineDriver, set, split, testShard, write } from '../s
 import { initialClusterVersion } from '../../../src/model/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { noActivity } from '../support/no_activity.js';
+import { Witness } from '../../../src/consensus/log/lineage/witness.js';
 import { lineageOf } from '../../model/lineages.js';
 
 const checksum = (checkId: number): Command => ({
@@ -178,7 +179,12 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   const sent: number[] = [];
   let opened = false;
   const session = new PlacementSession({
-    lineage: { present: () => lineageOf([1, 0]), check: () => true, sequence: 0 },
+    lineage: {
+      present: () => lineageOf([1, 0]),
+      check: () => true,
+      reportPosition: () => 0,
+      members: new Witness({ nowMs: () => 0 }, {}),
+    },
     transport: { setSnapshotRate: () => undefined },
     ...noActivity,
     catalog: { update: () => Promise.resolve(), digest: undefined },

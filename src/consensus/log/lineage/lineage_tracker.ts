@@ -3,7 +3,7 @@ import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime
 import { currentRunId, judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
 import { type Lineage, OwnLineage, WitnessedLineages } from '../../../gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
-import { displacedLogMs, logAdvanceMs, witnessSaveMs } from '../limits.js';
+import { displacedLogMs, logAdvanceMs, witnessedHostsMax, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';
 import { type FileLocation, type ReadableLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
 import { Witness } from './witness.js';
@@ -25,6 +25,10 @@ export interface LineageOptions extends FileLocation {
   readonly log: Pick<RaftLog, 'id' | 'syncedSequence' | 'advance'>;
   /** The name of a restore that an administrator accepts. Each name applies to a directory only once. */
   readonly acceptRestore?: string | undefined;
+  /** True if the directory had a host id before this start, so that even an empty log may be an old copy. */
+  readonly wasRegistered?: boolean | undefined;
+  /** The generation of the placement group whose recovery created the log. */
+  readonly generation?: number | undefined;
   /** While it returns true, the log is not advanced. Only a server without peers may be idle. */
   readonly isIdle?: (() => boolean) | undefined;
   /** Creates the error with which a copy exits. It adds the remedy to the evidence. */
@@ -45,8 +49,16 @@ export class LineageTracker {
   readonly peers: Witness;
   /** The stores that report to this placement member. */
   readonly stores: Witness;
+  /** The placement members, if this server is a store. */
+  readonly members: Witness;
   readonly #options: LineageOptions;
   readonly #own: OwnLineage;
+  /** The last position that this process has sent to each peer. */
+  readonly #sentTo = new Map<number, number>();
+  /** No peer without an entry in #sentTo has been sent a later position. */
+  #sentToOthers: number;
+  /** The last position that it has sent to any server. */
+  #sent: number;
   readonly #timers: readonly TimerHandle[];
   #acceptedSequence = 0;
   #refusal: Promise<Error> | null = null;
@@ -63,14 +75,16 @@ export class LineageTracker {
     const { runtime, logger, log, acceptRestore = '' } = options;
     const own = await readOwnLineage(options);
     const startedAtMs = Math.max(0, Math.floor(runtime.wallMs()));
+    const isEmpty = log.syncedSequence === 0 && own.runs.length === 0;
+    if (isEmpty) own.createdAtMs = startedAtMs;
     if (acceptRestore !== '' && acceptRestore !== own.restoreName) {
       logger.warn({ acceptRestore }, 'accepting this data directory even if it is an old copy');
       own.restoreName = acceptRestore;
-      // An empty directory is no copy, and mirrors would distrust their standbys after a dated restore.
-      if (log.syncedSequence > 0 || own.runs.length > 0) own.restoredAtMs = Math.max(own.restoredAtMs + 1, startedAtMs);
+      // A new directory is not a copy, and mirrors would distrust their standbys after a dated restore.
+      if (!isEmpty || options.wasRegistered === true) own.restoredAtMs = Math.max(own.restoredAtMs + 1, startedAtMs);
       own.refusal = '';
     }
-    // Otherwise a supervisor could restart the copy until it reaches only servers that know no better.
+    // Otherwise a supervisor could restart the copy until it reaches only servers that lack a later record.
     if (own.refusal !== '') throw options.copyError(own.refusal);
     const run = { runId: randomInt(runtime, 1, 2 ** 48), startSequence: log.syncedSequence, startedAtMs };
     own.runs = [...own.runs, run].slice(-lineageRunsMax);
@@ -85,6 +99,8 @@ export class LineageTracker {
     this.#own = own;
     this.peers = new Witness(runtime, witnessed.peers);
     this.stores = new Witness(runtime, witnessed.stores);
+    this.members = new Witness(runtime, witnessed.members);
+    this.#sent = this.#sentToOthers = this.#sequence;
     this.#timers = [
       // Without this, a clone of an idle server could not be distinguished from its restart.
       runtime.every(logAdvanceMs, () => {
@@ -97,7 +113,7 @@ export class LineageTracker {
   }
 
   /** The position to report to witnesses. Every later run of this directory begins at or after it. */
-  get sequence(): number {
+  get #sequence(): number {
     return Math.max(0, this.#options.log.syncedSequence - unwitnessedBatches);
   }
 
@@ -116,33 +132,51 @@ export class LineageTracker {
     return Math.max(this.#own.restoredAtMs, this.peers.restoredAtMs);
   }
 
-  present(): Lineage {
-    const { runs, restoredAtMs } = this.#own;
-    const { sequence } = this;
-    return { logId: this.#options.log.id, runs, sequence, acceptedSequence: this.#acceptedSequence, restoredAtMs };
+  /**
+   * Returns the lineage to present to a peer, or without `peerId` to a server of the other kind. It has the
+   * last position that was sent there instead of the current one, because the log of a process that was
+   * reverted with its memory keeps growing, and would soon pass the position that the witness remembers.
+   */
+  present(peerId?: number): Lineage {
+    const { log, generation } = this.#options;
+    const { runs, restoredAtMs, createdAtMs } = this.#own;
+    const sequence = peerId === undefined ? this.#sent : (this.#sentTo.get(peerId) ?? this.#sentToOthers);
+    const acceptedSequence = this.#acceptedSequence;
+    return { logId: log.id, runs, sequence, acceptedSequence, restoredAtMs, createdAtMs, generation };
+  }
+
+  /** Returns the current position, to be sent on a connection whose handshake has succeeded. */
+  reportPosition(peerId?: number): number {
+    this.#sent = this.#sequence;
+    if (peerId === undefined) return this.#sent;
+    if (this.#sentTo.set(peerId, this.#sent).size > witnessedHostsMax) {
+      this.#sentTo.clear();
+      this.#sentToOthers = this.#sent;
+    }
+    return this.#sent;
   }
 
   /** Notes a message from a server that has admitted this run. */
   noteAccepted(): void {
-    this.#acceptedSequence = this.sequence;
+    this.#acceptedSequence = this.#sequence;
   }
 
   /**
    * Compares this directory with what `witness` remembers of it, and returns whether the two may communicate.
-   * If the directory is a copy, that is recorded and the server fails.
+   * If the directory is a copy, that is recorded and the server fails. `peerId` is as in present().
    */
-  check(witnessed: Lineage | undefined, witness: string): boolean {
+  check(witnessed: Lineage | undefined, witness: string, peerId?: number): boolean {
     if (this.isRefused) return false;
     const { runtime, logger } = this.#options;
-    const verdict = judgeLineage(this.present(), witnessed);
+    const verdict = judgeLineage(this.present(peerId), witnessed);
     if (verdict === 'copy') {
       this.#refuse(`${witness} has seen this server in a state that the directory lacks`);
     } else if (verdict === 'displaced' && runtime.nowMs() - this.#displacedLoggedAtMs >= displacedLogMs) {
       this.#displacedLoggedAtMs = runtime.nowMs();
       logger.error(
         { witness },
-        'a copy of this data directory has run in its place; this server is excluded until another server ' +
-          'accepts it: see "Copies of a data directory" in docs/stores.md',
+        'a copy of this data directory has run in its place, or this machine was reverted to a snapshot; this ' +
+          'server is excluded until another server accepts it: see "Copies of a data directory" in docs/stores.md',
       );
     }
     return verdict === 'continues' || verdict === 'original';
@@ -171,7 +205,7 @@ export class LineageTracker {
   /** Saves the records of other servers, and returns whether they are durable. It never rejects. */
   async save(): Promise<boolean> {
     while (this.#saving !== null) await this.#saving;
-    if (!this.peers.hasChanged && !this.stores.hasChanged) return true;
+    if (![this.peers, this.stores, this.members].some(({ hasChanged }) => hasChanged)) return true;
     this.#saving = this.#writeWitnessed().finally(() => (this.#saving = null));
     return this.#saving;
   }
@@ -183,7 +217,8 @@ export class LineageTracker {
   }
 
   async #writeWitnessed(): Promise<boolean> {
-    const content = encodeGenerated(WitnessedLineages, { peers: this.peers.take(), stores: this.stores.take() });
+    const records = { peers: this.peers.take(), stores: this.stores.take(), members: this.members.take() };
+    const content = encodeGenerated(WitnessedLineages, records);
     try {
       await writeCheckedFile(this.#options, witnessedName, content);
       return true;

@@ -1,7 +1,7 @@
 import type { Runtime } from '../../../base/runtime.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { currentRunId, judgeLineage } from '../../../model/lineage.js';
-import type { Lineage } from '../../../gen/skerry/v1/meta.js';
+import type { Lineage, MemberPosition } from '../../../gen/skerry/v1/meta.js';
 import { runAliveMs, witnessedHostsMax } from '../limits.js';
 
 interface WitnessRecord {
@@ -38,6 +38,11 @@ export class Witness {
     return record === undefined ? undefined : { ...record.lineage };
   }
 
+  /** Returns copies of all records. */
+  recallAll(): Record<number, Lineage> {
+    return Object.fromEntries([...this.#records].map(([hostId, { lineage }]) => [hostId, { ...lineage }]));
+  }
+
   /**
    * Decides about a server that connects, and records its lineage if it is admitted. `isConnected` says
    * whether a connection with the same id exists. A very recent clone looks like a restart, so it is
@@ -45,13 +50,13 @@ export class Witness {
    */
   admit(hostId: number, presented: Lineage, isConnected: boolean): 'admitted' | 'deferred' | 'refused' {
     const known = this.#records.get(hostId);
-    // A message of the same run may have been overtaken by a later one.
+    // This also refuses a message that a later one has overtaken. Its sender finds no fault, and tries again.
+    const verdict = judgeLineage(presented, known?.lineage);
+    if (verdict === 'copy' || verdict === 'displaced') return 'refused';
     if (known !== undefined && currentRunId(known.lineage) === currentRunId(presented)) {
       this.advance(hostId, currentRunId(presented), presented.sequence);
       return 'admitted';
     }
-    const verdict = judgeLineage(presented, known?.lineage);
-    if (verdict === 'copy' || verdict === 'displaced') return 'refused';
     const nowMs = this.#runtime.nowMs();
     if (verdict === 'original') markReached('original-replaces-copy');
     else if (isConnected && known !== undefined && nowMs - known.advancedAtMs < runAliveMs) return 'deferred';
@@ -72,9 +77,17 @@ export class Witness {
     this.hasChanged = true;
   }
 
+  /** Records the positions of placement members. A copy is ignored, and exits when it is shown the record. */
+  follow(positions: readonly MemberPosition[]): void {
+    for (const { memberId, runId, sequence, lineage } of positions) {
+      if (lineage !== undefined) this.admit(memberId, lineage, false);
+      this.advance(memberId, runId, sequence);
+    }
+  }
+
   /** Returns all records, to be saved. */
   take(): Record<number, Lineage> {
     this.hasChanged = false;
-    return Object.fromEntries([...this.#records].map(([hostId, { lineage }]) => [hostId, lineage]));
+    return this.recallAll();
   }
 }

@@ -271,6 +271,10 @@ export interface Lineage {
   acceptedSequence: number;
   /** When an administrator last accepted this directory as a restored one, or 0. */
   restoredAtMs: number;
+  /** When the Raft log was created. Absent if release 0.4.0 or an earlier one created it. */
+  createdAtMs?: number | undefined;
+  /** The generation of the placement group whose recovery created the Raft log, if one did. */
+  generation?: number | undefined;
 }
 
 /** OwnLineage is the content of the file `runs` beside a Raft log. */
@@ -281,6 +285,7 @@ export interface OwnLineage {
   restoreName: string;
   /** If not empty, the evidence that this directory is a copy. */
   refusal: string;
+  createdAtMs?: number | undefined;
 }
 
 /** WitnessedLineages is the content of the file `witnessed` beside a Raft log. The keys are host ids. */
@@ -289,6 +294,8 @@ export interface WitnessedLineages {
   peers: { [key: number]: Lineage };
   /** The stores that reported to this placement member while it led. */
   stores: { [key: number]: Lineage };
+  /** The placement members, as their leaders have described them to this store. */
+  members: { [key: number]: Lineage };
 }
 
 export interface WitnessedLineages_PeersEntry {
@@ -299,6 +306,30 @@ export interface WitnessedLineages_PeersEntry {
 export interface WitnessedLineages_StoresEntry {
   key: number;
   value: Lineage | undefined;
+}
+
+export interface WitnessedLineages_MembersEntry {
+  key: number;
+  value: Lineage | undefined;
+}
+
+/** WitnessedMembers is what a store remembers of the data directories of the placement members. */
+export interface WitnessedMembers {
+  byMemberId: { [key: number]: Lineage };
+}
+
+export interface WitnessedMembers_ByMemberIdEntry {
+  key: number;
+  value: Lineage | undefined;
+}
+
+/** MemberPosition tells a store how far the Raft log of a placement member has come. */
+export interface MemberPosition {
+  memberId: number;
+  runId: number;
+  sequence: number;
+  /** Set in the first position of this run in a session. */
+  lineage?: Lineage | undefined;
 }
 
 function createBaseEpoch(): Epoch {
@@ -1706,7 +1737,15 @@ export const Run: MessageFns<Run> = {
 };
 
 function createBaseLineage(): Lineage {
-  return { logId: '', runs: [], sequence: 0, acceptedSequence: 0, restoredAtMs: 0 };
+  return {
+    logId: '',
+    runs: [],
+    sequence: 0,
+    acceptedSequence: 0,
+    restoredAtMs: 0,
+    createdAtMs: undefined,
+    generation: undefined,
+  };
 }
 
 export const Lineage: MessageFns<Lineage> = {
@@ -1725,6 +1764,12 @@ export const Lineage: MessageFns<Lineage> = {
     }
     if (message.restoredAtMs !== 0) {
       writer.uint32(40).uint64(message.restoredAtMs);
+    }
+    if (message.createdAtMs !== undefined) {
+      writer.uint32(48).uint64(message.createdAtMs);
+    }
+    if (message.generation !== undefined) {
+      writer.uint32(56).uint64(message.generation);
     }
     return writer;
   },
@@ -1782,6 +1827,22 @@ export const Lineage: MessageFns<Lineage> = {
             message.restoredAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.createdAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1804,12 +1865,14 @@ export const Lineage: MessageFns<Lineage> = {
     message.sequence = object.sequence ?? 0;
     message.acceptedSequence = object.acceptedSequence ?? 0;
     message.restoredAtMs = object.restoredAtMs ?? 0;
+    message.createdAtMs = object.createdAtMs ?? undefined;
+    message.generation = object.generation ?? undefined;
     return message;
   },
 };
 
 function createBaseOwnLineage(): OwnLineage {
-  return { runs: [], restoredAtMs: 0, restoreName: '', refusal: '' };
+  return { runs: [], restoredAtMs: 0, restoreName: '', refusal: '', createdAtMs: undefined };
 }
 
 export const OwnLineage: MessageFns<OwnLineage> = {
@@ -1825,6 +1888,9 @@ export const OwnLineage: MessageFns<OwnLineage> = {
     }
     if (message.refusal !== '') {
       writer.uint32(34).string(message.refusal);
+    }
+    if (message.createdAtMs !== undefined) {
+      writer.uint32(40).uint64(message.createdAtMs);
     }
     return writer;
   },
@@ -1874,6 +1940,14 @@ export const OwnLineage: MessageFns<OwnLineage> = {
             message.refusal = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.createdAtMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1895,12 +1969,13 @@ export const OwnLineage: MessageFns<OwnLineage> = {
     message.restoredAtMs = object.restoredAtMs ?? 0;
     message.restoreName = object.restoreName ?? '';
     message.refusal = object.refusal ?? '';
+    message.createdAtMs = object.createdAtMs ?? undefined;
     return message;
   },
 };
 
 function createBaseWitnessedLineages(): WitnessedLineages {
-  return { peers: {}, stores: {} };
+  return { peers: {}, stores: {}, members: {} };
 }
 
 export const WitnessedLineages: MessageFns<WitnessedLineages> = {
@@ -1910,6 +1985,9 @@ export const WitnessedLineages: MessageFns<WitnessedLineages> = {
     });
     globalThis.Object.entries(message.stores).forEach(([key, value]: [string, Lineage]) => {
       WitnessedLineages_StoresEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    globalThis.Object.entries(message.members).forEach(([key, value]: [string, Lineage]) => {
+      WitnessedLineages_MembersEntry.encode({ key: key as any, value }, writer.uint32(26).fork()).join();
     });
     return writer;
   },
@@ -1949,6 +2027,17 @@ export const WitnessedLineages: MessageFns<WitnessedLineages> = {
             }
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            const entry3 = WitnessedLineages_MembersEntry.decode(reader, reader.uint32());
+            if (entry3.value !== undefined) {
+              message.members[entry3.key] = entry3.value;
+            }
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1976,6 +2065,15 @@ export const WitnessedLineages: MessageFns<WitnessedLineages> = {
       {},
     );
     message.stores = (globalThis.Object.entries(object.stores ?? {}) as [string, Lineage][]).reduce(
+      (acc: { [key: number]: Lineage }, [key, value]: [string, Lineage]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = Lineage.fromPartial(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.members = (globalThis.Object.entries(object.members ?? {}) as [string, Lineage][]).reduce(
       (acc: { [key: number]: Lineage }, [key, value]: [string, Lineage]) => {
         if (value !== undefined) {
           acc[globalThis.Number(key)] = Lineage.fromPartial(value);
@@ -2118,6 +2216,298 @@ export const WitnessedLineages_StoresEntry: MessageFns<WitnessedLineages_StoresE
     const message = createBaseWitnessedLineages_StoresEntry();
     message.key = object.key ?? 0;
     message.value = object.value !== undefined && object.value !== null ? Lineage.fromPartial(object.value) : undefined;
+    return message;
+  },
+};
+
+function createBaseWitnessedLineages_MembersEntry(): WitnessedLineages_MembersEntry {
+  return { key: 0, value: undefined };
+}
+
+export const WitnessedLineages_MembersEntry: MessageFns<WitnessedLineages_MembersEntry> = {
+  encode(message: WitnessedLineages_MembersEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint64(message.key);
+    }
+    if (message.value !== undefined) {
+      Lineage.encode(message.value, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessedLineages_MembersEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessedLineages_MembersEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WitnessedLineages_MembersEntry>): WitnessedLineages_MembersEntry {
+    return WitnessedLineages_MembersEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessedLineages_MembersEntry>): WitnessedLineages_MembersEntry {
+    const message = createBaseWitnessedLineages_MembersEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value !== undefined && object.value !== null ? Lineage.fromPartial(object.value) : undefined;
+    return message;
+  },
+};
+
+function createBaseWitnessedMembers(): WitnessedMembers {
+  return { byMemberId: {} };
+}
+
+export const WitnessedMembers: MessageFns<WitnessedMembers> = {
+  encode(message: WitnessedMembers, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.byMemberId).forEach(([key, value]: [string, Lineage]) => {
+      WitnessedMembers_ByMemberIdEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessedMembers {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessedMembers();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = WitnessedMembers_ByMemberIdEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.byMemberId[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WitnessedMembers>): WitnessedMembers {
+    return WitnessedMembers.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessedMembers>): WitnessedMembers {
+    const message = createBaseWitnessedMembers();
+    message.byMemberId = (globalThis.Object.entries(object.byMemberId ?? {}) as [string, Lineage][]).reduce(
+      (acc: { [key: number]: Lineage }, [key, value]: [string, Lineage]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = Lineage.fromPartial(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseWitnessedMembers_ByMemberIdEntry(): WitnessedMembers_ByMemberIdEntry {
+  return { key: 0, value: undefined };
+}
+
+export const WitnessedMembers_ByMemberIdEntry: MessageFns<WitnessedMembers_ByMemberIdEntry> = {
+  encode(message: WitnessedMembers_ByMemberIdEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint64(message.key);
+    }
+    if (message.value !== undefined) {
+      Lineage.encode(message.value, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessedMembers_ByMemberIdEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessedMembers_ByMemberIdEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WitnessedMembers_ByMemberIdEntry>): WitnessedMembers_ByMemberIdEntry {
+    return WitnessedMembers_ByMemberIdEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessedMembers_ByMemberIdEntry>): WitnessedMembers_ByMemberIdEntry {
+    const message = createBaseWitnessedMembers_ByMemberIdEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value !== undefined && object.value !== null ? Lineage.fromPartial(object.value) : undefined;
+    return message;
+  },
+};
+
+function createBaseMemberPosition(): MemberPosition {
+  return { memberId: 0, runId: 0, sequence: 0, lineage: undefined };
+}
+
+export const MemberPosition: MessageFns<MemberPosition> = {
+  encode(message: MemberPosition, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.memberId !== 0) {
+      writer.uint32(8).uint64(message.memberId);
+    }
+    if (message.runId !== 0) {
+      writer.uint32(16).uint64(message.runId);
+    }
+    if (message.sequence !== 0) {
+      writer.uint32(24).uint64(message.sequence);
+    }
+    if (message.lineage !== undefined) {
+      Lineage.encode(message.lineage, writer.uint32(34).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberPosition {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberPosition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.memberId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.runId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.lineage = Lineage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MemberPosition>): MemberPosition {
+    return MemberPosition.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemberPosition>): MemberPosition {
+    const message = createBaseMemberPosition();
+    message.memberId = object.memberId ?? 0;
+    message.runId = object.runId ?? 0;
+    message.sequence = object.sequence ?? 0;
+    message.lineage =
+      object.lineage !== undefined && object.lineage !== null ? Lineage.fromPartial(object.lineage) : undefined;
     return message;
   },
 };

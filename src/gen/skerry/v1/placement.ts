@@ -22,12 +22,14 @@ import {
   Keyspace,
   Label,
   Lineage,
+  MemberPosition,
   RaftTiming,
   ReplicaRole,
   Shard,
   ShardRoute,
   Store,
   VersionRange,
+  WitnessedMembers,
 } from './meta.js';
 import { RoleChangeRecord, ShardRole } from './mirror.js';
 
@@ -88,6 +90,8 @@ export interface RegisterStoreRequest {
   generation?: number | undefined;
   /** The history of the data directory. Absent in the first registration, and if the store is of 0.3.0. */
   lineage?: Lineage | undefined;
+  /** Absent in the first registration, and if the store is of 0.4.0 or earlier. */
+  witnessedMembers?: WitnessedMembers | undefined;
 }
 
 /** RegisterStoreResponse gives the id. */
@@ -286,6 +290,8 @@ export interface StoreSessionRequest {
   acceptsPartialAllowances?: boolean | undefined;
   /** In the first frame: the digest of the store's catalog. If it is current, only the counters are sent again. */
   catalogDigest?: Uint8Array | undefined;
+  /** In the first frame. A store that sets it is sent member_positions. */
+  witnessedMembers?: WitnessedMembers | undefined;
 }
 
 /** RangeDeleteRecords are in the order of their sequences. */
@@ -513,6 +519,8 @@ export interface StoreSessionResponse {
   snapshotBytesPerSecond?: number | undefined;
   /** As in RegisterStoreResponse. */
   witnessed?: Lineage | undefined;
+  /** The positions that have changed since the previous frame. */
+  memberPositions: MemberPosition[];
   /** From cluster version 6: sent in the first frame and after each change. */
   leaderRankings?: LeaderRankings | undefined;
 }
@@ -1130,6 +1138,7 @@ function createBaseRegisterStoreRequest(): RegisterStoreRequest {
     supportedVersions: undefined,
     generation: undefined,
     lineage: undefined,
+    witnessedMembers: undefined,
   };
 }
 
@@ -1167,6 +1176,9 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
     }
     if (message.lineage !== undefined) {
       Lineage.encode(message.lineage, writer.uint32(90).fork()).join();
+    }
+    if (message.witnessedMembers !== undefined) {
+      WitnessedMembers.encode(message.witnessedMembers, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -1272,6 +1284,14 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
             message.lineage = Lineage.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.witnessedMembers = WitnessedMembers.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1307,6 +1327,10 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
     message.generation = object.generation ?? undefined;
     message.lineage =
       object.lineage !== undefined && object.lineage !== null ? Lineage.fromPartial(object.lineage) : undefined;
+    message.witnessedMembers =
+      object.witnessedMembers !== undefined && object.witnessedMembers !== null
+        ? WitnessedMembers.fromPartial(object.witnessedMembers)
+        : undefined;
     return message;
   },
 };
@@ -2686,6 +2710,7 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     logSequence: undefined,
     acceptsPartialAllowances: undefined,
     catalogDigest: undefined,
+    witnessedMembers: undefined,
   };
 }
 
@@ -2742,6 +2767,9 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.catalogDigest !== undefined) {
       writer.uint32(130).bytes(message.catalogDigest);
+    }
+    if (message.witnessedMembers !== undefined) {
+      WitnessedMembers.encode(message.witnessedMembers, writer.uint32(138).fork()).join();
     }
     return writer;
   },
@@ -2897,6 +2925,14 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.catalogDigest = reader.bytes();
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.witnessedMembers = WitnessedMembers.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2938,6 +2974,10 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     message.logSequence = object.logSequence ?? undefined;
     message.acceptsPartialAllowances = object.acceptsPartialAllowances ?? undefined;
     message.catalogDigest = object.catalogDigest ?? undefined;
+    message.witnessedMembers =
+      object.witnessedMembers !== undefined && object.witnessedMembers !== null
+        ? WitnessedMembers.fromPartial(object.witnessedMembers)
+        : undefined;
     return message;
   },
 };
@@ -4869,6 +4909,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     auditedThrough: undefined,
     snapshotBytesPerSecond: undefined,
     witnessed: undefined,
+    memberPositions: [],
     leaderRankings: undefined,
   };
 }
@@ -4910,6 +4951,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.witnessed !== undefined) {
       Lineage.encode(message.witnessed, writer.uint32(98).fork()).join();
+    }
+    for (const v of message.memberPositions) {
+      MemberPosition.encode(v!, writer.uint32(106).fork()).join();
     }
     if (message.leaderRankings !== undefined) {
       LeaderRankings.encode(message.leaderRankings, writer.uint32(162).fork()).join();
@@ -5026,6 +5070,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.witnessed = Lineage.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.memberPositions.push(MemberPosition.decode(reader, reader.uint32()));
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -5075,6 +5127,7 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     message.snapshotBytesPerSecond = object.snapshotBytesPerSecond ?? undefined;
     message.witnessed =
       object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
+    message.memberPositions = object.memberPositions?.map((e) => MemberPosition.fromPartial(e)) || [];
     message.leaderRankings =
       object.leaderRankings !== undefined && object.leaderRankings !== null
         ? LeaderRankings.fromPartial(object.leaderRankings)

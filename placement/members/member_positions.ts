@@ -1,0 +1,56 @@
+import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
+import type { MemberPosition } from '../../src/gen/skerry/v1/meta.js';
+import { currentRunId } from '../../src/model/lineage.js';
+
+interface Leader {
+  readonly memberId: number;
+  readonly lineage: Pick<LineageTracker, 'peers' | 'present' | 'reportPosition'>;
+}
+
+/**
+ * Tells one store how far the logs of the placement members have come, so that the store can expose old
+ * copies of their directories (src/model/lineage.ts). The leader also passes on what it has witnessed of the
+ * followers. They have no session with the store, and their copies could otherwise form a majority.
+ */
+export class MemberPositions {
+  readonly #leader: Leader;
+  readonly #members: () => readonly MemberAddress[];
+  #sent = new Map<number, MemberPosition>();
+
+  constructor(leader: Leader, members: () => readonly MemberAddress[]) {
+    this.#leader = leader;
+    this.#members = members;
+  }
+
+  hasChanged(): boolean {
+    return this.#listChanges(this.#readAll()).length > 0;
+  }
+
+  /** Returns the positions that have changed since the last call. */
+  take(): MemberPosition[] {
+    const positions = this.#readAll();
+    const changes = this.#listChanges(positions);
+    this.#sent = new Map(positions.map((position) => [position.memberId, position]));
+    return changes;
+  }
+
+  #readAll(): MemberPosition[] {
+    const { memberId: ownId, lineage: tracker } = this.#leader;
+    tracker.reportPosition();
+    return this.#members().flatMap(({ memberId }) => {
+      const lineage = memberId === ownId ? tracker.present() : tracker.peers.recall(memberId);
+      return lineage === undefined
+        ? []
+        : { memberId, runId: currentRunId(lineage), sequence: lineage.sequence, lineage };
+    });
+  }
+
+  #listChanges(positions: readonly MemberPosition[]): MemberPosition[] {
+    return positions.flatMap((position) => {
+      const sent = this.#sent.get(position.memberId);
+      if (sent?.runId !== position.runId) return position;
+      return sent.sequence === position.sequence ? [] : { ...position, lineage: undefined };
+    });
+  }
+}
