@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { connect } from '../../src/client/index.js';
@@ -9,10 +9,16 @@ import { Contradictions } from '../../store/replicas/contradictions.js';
 import { clusterFor } from '../cluster/support.js';
 import { testedBinding } from '../storage/tested_binding.js';
 import { collect, pollCommand, SkerryCommand } from './support/command.js';
-import { buildRelease, requiresRelease } from './support/releases.js';
+import { buildRelease, type Release, requiresRelease } from './support/releases.js';
 
-t.test('6c698baf opens upgraded directories, which then upgrade again', requiresRelease('6c698baf'), async (t) => {
-  const released = await buildRelease('6c698baf');
+for (const release of ['6c698baf', '742047d5'] as const) {
+  t.test(`${release} opens upgraded directories, which then upgrade again`, requiresRelease(release), (t) =>
+    rollBack(t, release),
+  );
+}
+
+async function rollBack(t: Test, release: Release): Promise<void> {
+  const released = await buildRelease(release);
   let root = released;
   const cluster = await clusterFor(t, { placements: 3, root: () => root });
   await cluster.createKeyspace('default', { splitKeys: ['m'] });
@@ -48,6 +54,14 @@ t.test('6c698baf opens upgraded directories, which then upgrade again', requires
   await new Contradictions(engine).add(must(replica, 'a replica').replicaId, true);
   await engine.close();
 
+  const checkQuarantine = async (): Promise<void> => {
+    const findings = await pollCommand('a report of the quarantine', async () => {
+      const { findings } = await cluster.withAdmin((admin) => admin.clusterStatus());
+      return findings.some((finding) => finding.includes('contradicting history')) ? findings : null;
+    });
+    t.match(findings.join('\n'), /store 1 has 1 replica with a contradicting history/);
+  };
+
   // One server of each kind is killed, and leaves its pid file and an open log behind.
   const killed = [cluster.placements[1], cluster.stores[1]];
   const replaceServers = async (order: typeof servers, from: string): Promise<void> => {
@@ -60,18 +74,18 @@ t.test('6c698baf opens upgraded directories, which then upgrade again', requires
 
   await replaceServers([...cluster.stores, ...cluster.placements], released);
   await writeAndVerify('rolled back');
-  await command.waitUntilHealthy();
-  await t.resolves(command.verifyAllShards(), 'the release ignores the quarantine, and all replicas are equal');
+  if (release === '6c698baf') {
+    await command.waitUntilHealthy();
+    await t.resolves(command.verifyAllShards(), 'the release ignores the quarantine, and all replicas are equal');
+  } else {
+    await checkQuarantine();
+  }
 
   await replaceServers(servers, packageRoot);
   await writeAndVerify('upgraded again');
-  const findings = await pollCommand('a report of the quarantine', async () => {
-    const { findings } = await cluster.withAdmin((admin) => admin.clusterStatus());
-    return findings.some((finding) => finding.includes('contradicting history')) ? findings : null;
-  });
-  t.match(findings.join('\n'), /store 1 has 1 replica with a contradicting history/);
+  await checkQuarantine();
   for (const { name, running, logFile } of servers) {
     t.ok(running, `${name} runs`);
     t.notMatch(readFileSync(logFile, 'utf8'), /old copy|directoryCopied|has run in its place/, 'and was not refused');
   }
-});
+}

@@ -58,6 +58,7 @@ const changedMessages: Readonly<Record<Release, readonly string[]>> = {
   '919ebc38': [],
   '317fdd80': [],
   '6c698baf': [],
+  '742047d5': [],
 };
 
 let current: Promise<Surface> | null = null;

@@ -24,6 +24,7 @@ export const releases = {
   '919ebc38': { commit: '919ebc38f7a107496170f87070ea11c7d71fd856', clusterVersion: 3 },
   '317fdd80': { commit: '317fdd80e005410e1305ecdd65c942c75ca8490b', clusterVersion: 4 },
   '6c698baf': { commit: '6c698bafa2670efe97c8e88c8520519e6b2e481a', clusterVersion: 6 },
+  '742047d5': { commit: '742047d52610fb5125705df57e29493330497102', clusterVersion: 8 },
 } as const;
 export type Release = keyof typeof releases;
 
@@ -59,7 +60,7 @@ export function buildRelease(release: Release): Promise<string> {
   const buildConfig = buildConfigOf(release);
   // The servers of these releases run from bundles, and the releases include the Go and Python clients.
   const isBundled = clusterVersion >= 6;
-  const paths = isBundled ? [...sources, 'scripts', 'clients'] : sources;
+  const paths = isBundled ? [...sources, 'scripts', 'clients', 'LICENSE'] : sources;
   return buildOnce(`releases/${release}`, [commit, buildConfig, ...paths], async (root) => {
     const archive = join(root, 'source.tar');
     await run('git', ['-C', packageRoot, 'archive', '--output', archive, commit, ...paths]);

@@ -87,3 +87,18 @@ export const siteFixtures: readonly Fixture[] = [
     },
   },
 ];
+
+/** The standby's lineage, which 742047d5 introduced. It needs the keyspaces of `siteFixtures`. */
+export const lineageFixture: Fixture = {
+  name: 'the lineage of a standby, and its peer',
+  notInBackup: true,
+  async create({ command }) {
+    const { lineage, peer } = await command.json<{ lineage: unknown; peer: unknown }>(
+      'mirror status --keyspace following',
+    );
+    same(lineage, 'verified');
+    assert.ok(peer);
+    return async ({ command }) =>
+      assertContains(await command.json('mirror status --keyspace following'), { lineage, peer });
+  },
+};
