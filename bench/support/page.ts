@@ -1,5 +1,7 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
-import { packageVersion } from '../../src/base/package_root.js';
+import { packageRoot, packageVersion } from '../../src/base/package_root.js';
 import { UsageError } from './workload.js';
 import { showFigure, computeSpread } from './report.js';
 
@@ -12,6 +14,12 @@ export const result = z.object({
   groups: z.record(z.string(), z.array(z.record(z.string(), z.number().nullable()))),
 });
 export type Result = z.infer<typeof result>;
+
+/** Between releases, package.json still has the previous version, which lacks what is being measured. */
+export function describeBuild(changelog: string): string {
+  return `Skerry ${packageVersion}${/^## Unreleased$/m.test(changelog) ? ' with unreleased changes' : ''}`;
+}
+export const measuredBuild = describeBuild(readFileSync(join(packageRoot, 'CHANGELOG.md'), 'utf8'));
 
 const notRun = 'not run';
 const placeholder = /\{\{([^}]+)\}\}/g;
@@ -113,7 +121,7 @@ function describeConditions(results: readonly Result[]): string {
     .sort()
     .at(-1);
   if (date === undefined) return notRun;
-  return `Skerry ${packageVersion} was measured on ${date}, on ${requireCommon('machine', results)}.`;
+  return `${measuredBuild} was measured on ${date}, on ${requireCommon('machine', results)}.`;
 }
 
 function requireCommon(name: 'machine' | 'commit', results: readonly Result[]): string {

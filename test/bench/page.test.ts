@@ -1,5 +1,5 @@
 import t from 'tap';
-import { fillPage, type Result, updatePage } from '../../bench/support/page.js';
+import { describeBuild, fillPage, measuredBuild, type Result, updatePage } from '../../bench/support/page.js';
 import { packageVersion } from '../../src/base/package_root.js';
 import { assertMatch, assertThrows } from '../support/assertions.js';
 
@@ -28,7 +28,7 @@ t.test('fills in figures, ratios and run metadata', async (t) => {
   for (const [template, expected] of [
     [
       '{{conditions}} {{etcd}} {{median; put; skerry, 1; rate}}',
-      `Skerry ${packageVersion} was measured on 2026-01-02, on a machine. etcd 3 200`,
+      `${measuredBuild} was measured on 2026-01-02, on a machine. etcd 3 200`,
     ],
     ['`{{command; put}}`', '`npm run bench -- put`'],
     ['{{put; skerry, 1; rate}}', '200 (100 to 300)'],
@@ -74,4 +74,9 @@ t.test('a partial report keeps the other sections, and states its own conditions
   assertMatch(t, update('a', 'b', 'c'), /^Skerry .* on new\.\n## A\n7\n## B\n7 7\n$/);
   assertThrows(t, () => update('b'), { message: /--measure c$/ });
   t.end();
+});
+
+t.test('does not credit a release with the results of later changes', async (t) => {
+  t.equal(describeBuild('# Changelog\n\n## 1.0.0\n'), `Skerry ${packageVersion}`);
+  t.equal(describeBuild('## Unreleased\n\n## 1.0.0\n'), `Skerry ${packageVersion} with unreleased changes`);
 });
