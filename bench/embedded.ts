@@ -120,11 +120,11 @@ class MeasuredSystem {
     this.figures['disk MiB'] = parseInt(execFileSync('du', ['-sk', this.#directory], { encoding: 'utf8' })) / 1_024;
   }
 
-  /** Runs the load twice, and measures the second time. */
+  /** Runs the load twice. It checks the writes of the first run, and measures the second. */
   async measureLoad(name: string, load: LoadRequest): Promise<void> {
     const isLimited = this.name === 'better-sqlite3' && load.operation === 'put';
     const request = { ...load, calls: Math.min(load.calls, isLimited ? sqlitePutsMax : Infinity) };
-    this.#child?.send(request);
+    this.#child?.send({ ...request, isChecked: load.operation === 'put' });
     await this.#receive();
     const [beforeUs, startMs] = [this.#cpuUs(), performance.now()];
     this.#child?.send(request);

@@ -1,5 +1,6 @@
 import { must } from '../src/base/assert.js';
 import type { LoadGenerator } from './support/load/generator.js';
+import { checkLoad } from './support/load/load_check.js';
 import { buildGoPrograms, findPython, type Skerry, Systems } from './support/load/systems.js';
 import { prepareCheckout } from './support/peers/revision_target.js';
 import { type Figures, formatTable, showSpread } from './support/report.js';
@@ -77,15 +78,21 @@ async function startServices(skerry: Skerry, python: string): Promise<Service[]>
 
 async function measure(services: readonly Service[], callers: number, seconds: number): Promise<Figures> {
   const request = { callers, keys: 1, valueBytes: 0, settleSeconds: 0.5, seconds };
-  const results = await Promise.all(
-    services.map(({ generator, operation }) => generator.run({ ...request, operation })),
-  );
+  // All services add to the number that the first one updates.
+  const { generator, operation } = must(services[0], 'a service');
+  const { results, failed } = await checkLoad('fairness', generator.reader, { ...request, operation }, async () => {
+    const results = await Promise.all(
+      services.map(({ generator, operation }) => generator.run({ ...request, operation })),
+    );
+    const count = (kind: 'succeeded' | 'failed'): number => results.reduce((all, result) => all + result[kind], 0);
+    return { results, succeeded: count('succeeded'), failed: count('failed') };
+  });
   const rates = results.map(({ measured }) => measured / seconds);
   const sum = rates.reduce((all, rate) => all + rate, 0);
   return {
     [total]: sum,
     ...Object.fromEntries(services.map(({ language }, at) => [`${language}, ${total}`, rates[at] ?? 0])),
     [lowest]: (100 * Math.min(...rates) * rates.length) / sum,
-    'failed calls': results.reduce((all, { failed }) => all + failed, 0),
+    'failed calls': failed,
   };
 }

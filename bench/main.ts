@@ -19,7 +19,7 @@ const workloads: Readonly<Record<string, string>> = {
   lease: 'puts with a TTL',
   transaction: 'conditional writes of two keys',
   atomic: 'atomic writes within one shard and across two',
-  redis: 'Redis commands compared with a Redis server that syncs every write',
+  redis: 'Redis commands compared with a Valkey server that syncs every write',
   'redis-growth': 'the time of Redis commands on collections of growing size',
   'redis-hot-key': 'one Redis list through three stores and through one',
   'redis-routing': 'Redis commands through one of three stores, compared with another revision',

@@ -1,75 +1,83 @@
 import { Redis } from 'ioredis';
 import { BenchCluster, pause } from './support/bench_cluster.js';
-import { redisBenchmark, type RedisLoad, RedisServerProcess } from './support/peers/redis_target.js';
-import { cpuSeconds } from './support/process_meters.js';
-import { workload } from './support/workload.js';
+import { type LoadCase, measureInRounds, rate, summarizeCases } from './support/load/rounds.js';
+import { buildGoPrograms, Systems } from './support/load/systems.js';
+import { RedisServerProcess } from './support/peers/redis_target.js';
+import { formatTable, showSpread } from './support/report.js';
+import { parseSelection, workload } from './support/workload.js';
+
+const operations = { set: 'put', get: 'get' } as const;
+const commandNames = ['set', 'get'] as const;
 
 const specs = {
-  requests: { kind: 'integer', about: 'requests per run', default: 50_000, min: 1, max: 1_000_000_000 },
-  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 1, max: 1_048_576 },
-  keys: { kind: 'integer', about: 'distinct keys', default: 100_000, min: 1, max: 100_000_000 },
-  runs: { kind: 'integer', about: 'runs of each case', default: 3, min: 1, max: 1_000 },
+  commands: { kind: 'text', about: 'commands to measure', default: commandNames.join(',') },
+  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 8, max: 1_048_576 },
+  keys: { kind: 'integer', about: 'distinct keys', default: 10_000, min: 1, max: 100_000_000 },
+  rounds: { kind: 'integer', about: 'rounds', default: 5, min: 1, max: 1_000 },
+  seconds: { kind: 'number', about: 'measured seconds per case and round', default: 1, min: 0.1, max: 3_600 },
+  warmup: { kind: 'number', about: 'seconds of warm-up per command and system', default: 6, min: 0, max: 3_600 },
 } as const;
 
+/** The highest load comes first, because it warms up the code fastest. */
 const shapes = [
-  { clients: 50, pipeline: 1 },
-  { clients: 256, pipeline: 1 },
-  { clients: 50, pipeline: 16 },
+  { callers: 50, pipeline: 16 },
+  { callers: 256, pipeline: 1 },
+  { callers: 50, pipeline: 1 },
 ] as const;
 
-/** One of the systems under comparison. */
-interface Contender {
-  readonly name: string;
-  readonly port: number;
-  readonly isCluster: boolean;
-  readonly pids: readonly number[];
-}
-
 /**
- * `npm run bench -- redis` runs redis-benchmark alternately against three stores and against a single Redis
- * server that syncs each write before replying. The servers and redis-benchmark share the machine.
+ * `npm run bench -- redis` compares three stores with a single Valkey server that syncs each write before it
+ * replies. Skerry is measured through the address of one store, and in cluster mode. All take the same load
+ * in alternating rounds. It needs Go, and valkey-server on the PATH.
+ *
+ * The load comes from bench/go/load. In cluster mode, redis-benchmark would derive its keys from the slots of
+ * each node, so the systems would not get the same keys.
  */
-export const run = workload('redis', specs, async ({ requests, value: valueBytes, keys, runs }, report) => {
-  await using redis = await RedisServerProcess.start();
+export const run = workload('redis', specs, async (options, report) => {
+  const { keys, value: valueBytes } = options;
+  const commands = parseSelection('commands', options.commands, commandNames);
+  await using valkey = await RedisServerProcess.start();
+  buildGoPrograms('load');
   await using cluster = await BenchCluster.start({ redis: true });
   const port = Number(new URL(cluster.local.redisUrls[0] ?? '').port);
   await waitForAllNodes(port, cluster.local.stores.length);
   const pids = cluster.servers().map(([, { pid }]) => pid);
-  const contenders: readonly Contender[] = [
-    { name: 'Redis', port: redis.port, isCluster: false, pids: [redis.pid] },
-    { name: 'Skerry', port, isCluster: true, pids },
+  await using systems = new Systems();
+  const contenders = [
+    { name: valkey.name, serverPids: [valkey.pid], client: await systems.startRedisClient('redis', valkey.port) },
+    { name: 'Skerry, one address', serverPids: pids, client: await systems.startRedisClient('redis', port) },
+    { name: 'Skerry, cluster mode', serverPids: pids, client: await systems.startRedisClient('redis-cluster', port) },
   ];
-  for (const command of ['set', 'get'] as const) {
-    for (const { clients, pipeline } of shapes) {
-      const load = { command, clients, pipeline, requests, valueBytes, keys };
-      const what = `${command}, ${clients} clients${pipeline > 1 ? `, pipelines of ${pipeline}` : ''}`;
-      // The first round warms up.
-      for (let round = 0; round <= runs; round++) {
-        for (const contender of contenders) {
-          const figures = await measure(contender, load);
-          if (round > 0) report.add(`${contender.name}, ${what}`, figures);
-        }
-      }
-      const ratio = report.ratio(`Skerry, ${what}`, `Redis, ${what}`, 'requests/s').median;
-      report.note(`${what}: ${ratio.toFixed(2)} times the rate of one Redis server that syncs every write`);
+  for (const { client } of contenders) await client.fill('fill', { keys, valueBytes });
+
+  const tables: string[] = [];
+  for (const command of commands) {
+    for (const shape of shapes) {
+      const what = `${command}, ${shape.callers} clients${shape.pipeline > 1 ? `, pipelines of ${shape.pipeline}` : ''}`;
+      const load = { ...shape, operation: operations[command], keys, valueBytes };
+      const cases = contenders.map(({ name, serverPids, client }): LoadCase => ({
+        ...load,
+        name: `${what}, ${name}`,
+        serverPids,
+        generators: [client],
+      }));
+      await measureInRounds(cases, { ...options, warmup: shape === shapes[0] ? options.warmup : 0 }, report);
+      const names = cases.map(({ name }) => name);
+      const ratios = names.map((name) => showSpread(report.ratio(name, `${what}, ${valkey.name}`, rate), 3));
+      const column = [`ratio to ${valkey.name}`, '', ...ratios.slice(1)];
+      tables.push(formatTable(summarizeCases(report, names).map((row, at) => [...row, column[at] ?? ''])));
     }
   }
+  report.summarize(tables.join('\n\n'));
 });
 
 /** Waits until the stores know each other's addresses. */
 async function waitForAllNodes(port: number, stores: number): Promise<void> {
-  const client = new Redis(port);
+  const client = new Redis(port, '127.0.0.1');
   const nodes = async (): Promise<string[]> =>
     String(await client.cluster('NODES'))
       .trim()
       .split('\n');
   while ((await nodes()).length < stores) await pause(100);
   client.disconnect();
-}
-
-async function measure(contender: Contender, load: Omit<RedisLoad, 'isCluster'>): Promise<Record<string, number>> {
-  const cpu = (): number => contender.pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
-  const before = cpu();
-  const figures = await redisBenchmark(contender.port, { ...load, isCluster: contender.isCluster });
-  return { ...figures, 'CPU us/request': ((cpu() - before) * 1e6) / load.requests };
 }

@@ -1,3 +1,5 @@
+import { Redis } from 'ioredis';
+import { must } from '../src/base/assert.js';
 import { packageRoot } from '../src/base/package_root.js';
 import { startLocalCluster } from '../src/tools/local_cluster/local_cluster.js';
 import { formatGoals } from './support/load/goals.js';
@@ -9,9 +11,11 @@ import { RedisPipeline } from './support/redis_pipeline.js';
 import { formatTable, showFigure, showSpread } from './support/report.js';
 import { warmUp } from './support/warmup.js';
 import { parseSelection, workload } from './support/workload.js';
+import { checkWrites } from './support/write_check.js';
 
 const sortedSets = 12;
 const members = 5_000;
+const setBytes = 256;
 /** The distinct requests of a case, which are encoded in advance. */
 const requestsPerCase = 30_000;
 
@@ -21,7 +25,7 @@ const pickMember = (at: number): [string, string] => [`zset:${at % sortedSets}`,
 /** The commands by their number. The keys are spread over all shards, and so over all three leaders. */
 const commands = {
   get: (at: number, keys: number): CommandLine => ['GET', stringKey(at % keys)],
-  set: (at: number, keys: number): CommandLine => ['SET', stringKey(at % keys), 'x'.repeat(256)],
+  set: (at: number, keys: number): CommandLine => ['SET', stringKey(at % keys), 'y'.repeat(setBytes)],
   // Half of these keys are missing.
   mget: (at: number, keys: number): CommandLine => [
     'MGET',
@@ -47,6 +51,7 @@ const specs = {
 
 interface Build extends AsyncDisposable {
   readonly name: string;
+  readonly port: number;
   readonly pipelines: readonly RedisPipeline[];
   readonly serverCpuSeconds: () => number;
 }
@@ -60,15 +65,17 @@ export const run = workload('redis-routing', specs, async (options, report) => {
   const selected = parseSelection('commands', options.commands, commandNames);
   const data = listData(keys, options.value, selected);
   const root = prepareCheckout(against);
-  await using current = await startBuild('this checkout', packageRoot, data, connections);
-  await using other = await startBuild(against, root, data, connections);
+  await using current = await startBuild('this checkout', packageRoot, connections);
+  await using other = await startBuild(against, root, connections);
   const builds = [current, other];
+  for (const build of builds) await writeKeys(build, RedisPipeline.encode(data), keys, options.value);
   const rows = [['case', ...builds.flatMap(({ name }) => [`${rate}, ${name}`, 'CPU us/call']), 'ratio']];
   const group = ({ name }: Build, what: string): string => `${what}, ${name}`;
   for (const command of selected) {
     const requests = RedisPipeline.encode(
       Array.from({ length: requestsPerCase }, (_, at) => commands[command](at, keys)),
     );
+    if (command === 'set') for (const build of builds) await writeKeys(build, requests, keys, setBytes);
     const shares = Array.from({ length: connections }, (_, share) =>
       requests.filter((_, at) => at % connections === share),
     );
@@ -115,12 +122,22 @@ function listData(keys: number, valueBytes: number, selected: readonly string[])
   return data;
 }
 
-async function startBuild(
-  name: string,
-  root: string,
-  data: readonly CommandLine[],
-  connections: number,
-): Promise<Build> {
+/** Sends each request once, and checks that they have written all string keys. */
+async function writeKeys(
+  { name, port, pipelines }: Build,
+  requests: readonly Buffer[],
+  keys: number,
+  valueBytes: number,
+): Promise<void> {
+  const client = new Redis(port, '127.0.0.1');
+  const read = (at: number): Promise<Buffer | null> => client.getBuffer(`key:${at}`);
+  await checkWrites({ name, keys, order: 'sequential', valueBytes, read }, async () => {
+    await must(pipelines[0], 'a connection').runAll(requests, 256);
+    return { succeeded: requests.length, failed: 0 };
+  }).finally(() => client.disconnect());
+}
+
+async function startBuild(name: string, root: string, connections: number): Promise<Build> {
   console.log(`starting Skerry from ${root}`);
   const cluster = await startLocalCluster({ root: () => root, redis: true });
   const port = Number(new URL(cluster.redisUrls[0] ?? '').port);
@@ -129,12 +146,6 @@ async function startBuild(
     for (const pipeline of pipelines) pipeline.close();
     return cluster.stop();
   };
-  try {
-    await pipelines[0]?.runAll(RedisPipeline.encode(data), 256);
-  } catch (error) {
-    await stop();
-    throw error;
-  }
   const serverCpuSeconds = (): number => cluster.stores.reduce((sum, { pid }) => sum + cpuSeconds(pid), 0);
-  return { name, pipelines, serverCpuSeconds, [Symbol.asyncDispose]: stop };
+  return { name, port, pipelines, serverCpuSeconds, [Symbol.asyncDispose]: stop };
 }

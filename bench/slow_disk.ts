@@ -9,11 +9,13 @@ import { pause } from './support/bench_cluster.js';
 import { keepOutstanding, loadFigures, repeat } from './support/drive.js';
 import { SlowDisk } from './support/faults/slow_disk.js';
 import { settleSeconds } from './support/limits.js';
+import { jsonReaderOf } from './support/load/readers.js';
 import { prepareCheckout } from './support/peers/revision_target.js';
 import { cpuSeconds, ownCpuMs, rssBytes } from './support/process_meters.js';
 import { type Figures, formatTable, type Report, showSpread } from './support/report.js';
 import { warmUp } from './support/warmup.js';
 import { parseSelection, workload } from './support/workload.js';
+import { checkWrites } from './support/write_check.js';
 
 const shards = 16;
 const values = Array.from({ length: 1_021 }, () =>
@@ -142,10 +144,16 @@ async function startSubject(name: Subject['name'], root: string, disk: SlowDisk,
 }
 
 /** Writes the keys in a scattered order, so that the table files overlap as they do in a store in use. */
-function fill({ kv, keys }: Subject): Promise<void> {
+async function fill({ name, kv, keys }: Subject): Promise<void> {
   // A prime above the maximum number of keys, so that each key is written once.
   const stride = 618_033_989 % keys;
-  return repeat(keys, 1_024, (i) => kv.set(['user', (i * stride) % keys], values[i % values.length]));
+  const { json } = jsonReaderOf(kv);
+  const read = (key: number): Promise<Uint8Array | null> => json(['user', key]);
+  const valueBytes = JSON.stringify(values[0]).length;
+  await checkWrites({ name, keys, order: 'sequential', valueBytes, read }, async () => {
+    await repeat(keys, 1_024, (i) => kv.set(['user', (i * stride) % keys], values[i % values.length]));
+    return { succeeded: keys, failed: 0 };
+  });
 }
 
 async function runMix(subject: Subject, loads: readonly Load[], seconds: number): Promise<[string, Figures][]> {

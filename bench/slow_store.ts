@@ -106,7 +106,7 @@ async function measureFault(
   options: OptionsOf<typeof specs>,
 ): Promise<Record<string, number>> {
   const steady = { ...load, rate: options.rate, attemptMs: fault.attemptMs };
-  const calm = await subject.generator.run({ ...steady, settleSeconds: 2, seconds: options.calm });
+  const calm = await subject.generator.runChecked({ ...steady, settleSeconds: 2, seconds: options.calm });
   const causes = await subject.slowCauses();
   if (causes.length > 0) throw new Error(`the run is invalid: a store was marked before the fault (${causes.join()})`);
   if (calm.failed > 0) throw new Error(`the run is invalid: a call failed before the fault (${calm.firstError})`);

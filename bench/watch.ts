@@ -3,6 +3,7 @@ import type { SkerryClient } from '../src/client/index.js';
 import { BenchCluster, pause } from './support/bench_cluster.js';
 import { loadFigures, growth, keepRate, microsecondsSince } from './support/drive.js';
 import { type OptionsOf, workload } from './support/workload.js';
+import { checkWrites, countWrites } from './support/write_check.js';
 import { startEtcdTarget } from './support/peers/etcd_target.js';
 import type { WatchedTarget } from './support/peers/target.js';
 
@@ -43,12 +44,13 @@ export const run = workload('watch', specs, async (options, report) => {
   }
 });
 
-type Watched = Pick<WatchedTarget, 'name' | 'put' | 'watch'>;
+type Watched = Pick<WatchedTarget, 'name' | 'put' | 'get' | 'watch'>;
 
 function createTarget(writer: SkerryClient, reader: SkerryClient): Watched {
   return {
     name: 'skerry',
     put: (key, value) => writer.set(key, value),
+    get: (key) => reader.get(key),
     watch: async (key, isPrefix, onChange) => {
       const changes = reader.watch(isPrefix ? { prefix: key } : key);
       // Skip the initial state, which is one list for a key, or all lists up to an empty one for a range.
@@ -90,7 +92,10 @@ async function followPrefix(
   await keepRate(rate, warmup, write);
   await pause(500);
   delivered.clear();
-  const driven = await keepRate(rate, seconds, write);
+  const driven = await checkWrites(
+    { name: target.name, keys, order: 'sequential', read: (number) => target.get(`p/${number}`) },
+    async () => countWrites(await keepRate(rate, seconds, write)),
+  );
   await pause(500);
   stop();
   const delay = createHistogram();

@@ -34,3 +34,8 @@ export const slowMarkPollMs = 250;
 export const compactionMsMax = 30 * 60_000;
 /** The pause between two evictions of the table files from the page cache. */
 export const evictionPauseMs = 500;
+/** The number of keys that the check of a load reads before and after it, and how many it reads at a time. */
+export const checkedKeysMax = 1_000;
+export const readWidth = 64;
+/** The standard deviations by which the keys that a random load has changed may differ from the expectation. */
+export const writeCheckDeviations = 6;

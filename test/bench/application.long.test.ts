@@ -3,6 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
+import { skipWithoutGo } from '../clients/go_toolchain.js';
+import { skipWithoutValkey } from '../frontends/redis/valkey_server.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
@@ -38,4 +40,17 @@ t.test('the comparison explains how to install a missing etcd or Go', async (t) 
   assertMatch(t, await bench('compare', { PATH }), { code: 2, output: /etcd is not on the PATH.*conda-forge etcd/ });
   writeFileSync(join(PATH, 'etcd'), '', { mode: 0o755 });
   assertMatch(t, await bench('compare', { PATH }), { code: 2, output: /Go cannot be run.*Install Go/ });
+});
+
+const skip = skipWithoutGo || skipWithoutValkey('the Redis benchmark');
+
+t.test('the Redis benchmark writes the same keys through one address and in cluster mode', { skip }, async (t) => {
+  const { code, output } = await bench('redis --keys 2000 --rounds 1 --seconds 0.1 --warmup 0');
+  t.equal(code, 0, output);
+  for (const command of ['set', 'get']) {
+    for (const system of ['Valkey \\S+', 'Skerry, one address', 'Skerry, cluster mode']) {
+      const row = `^${command}, 50 clients, pipelines of 16, ${system} .* 0( +[\\d.]+ \\(.*\\))? *$`;
+      t.match(output, new RegExp(row, 'm'), `${command} has no failed calls on ${system}`);
+    }
+  }
 });

@@ -121,12 +121,13 @@ t.test('alternates the same load between two targets, and reports both and their
   const file = join(directory, 'report.json');
   const names: string[] = [];
   const etcd = await startEtcdTarget();
-  /** A second target whose operations do nothing. */
+  const stored = new Map<string, Buffer>();
+  /** A second target, which keeps its data in memory. */
   const other: Target = {
     name: 'other',
     dataDir: directory,
-    put: () => Promise.resolve(),
-    get: () => Promise.resolve(null),
+    put: (key, value) => Promise.resolve(stored.set(key, value)),
+    get: (key) => Promise.resolve(stored.get(key) ?? null),
     putWithTtl: () => Promise.resolve(),
     putUnless: () => Promise.resolve(true),
     counters: () => Promise.resolve(new Map([['CPU client', process.cpuUsage().user / 1e6]])),
@@ -143,6 +144,11 @@ t.test('alternates the same load between two targets, and reports both and their
     compareTargets([other, etcd], 'put', options, work, report),
   );
   await compare(args);
+  const forgetful = { ...other, name: 'forgetful', put: () => Promise.resolve(), get: () => Promise.resolve(null) };
+  const unfair = workload('put', keyValueOptions, (options, report) =>
+    compareTargets([forgetful], 'put', options, (target, key, value) => target.put(key, value), report),
+  );
+  await assertRejects(t, unfair(['--warmup', '0', '--json=']), { message: /^forgetful: the comparison is invalid/ });
   await etcd.stop();
   t.strictSame(names, ['other', etcd.name, 'other'], 'the targets alternate, in both orders');
   const report = JSON.parse(readFileSync(file, 'utf8')) as {

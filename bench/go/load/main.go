@@ -1,4 +1,4 @@
-// Command load generates load for etcd, for the dragonboat server and for Skerry.
+// Command load generates load for etcd, for the dragonboat server, for Redis servers and for Skerry.
 //
 // It reads one JSON request per line from stdin and writes one JSON result per line to stdout, as described
 // in bench/support/load/protocol.ts. It exits when stdin ends.
@@ -19,6 +19,7 @@ import (
 type request struct {
 	Operation                 string
 	Callers, Keys, ValueBytes int
+	Pipeline                  int
 	SettleSeconds, Seconds    float64
 	Rate, AttemptMs           float64
 }
@@ -29,7 +30,7 @@ type generator interface {
 }
 
 func main() {
-	system := flag.String("system", "", "etcd, dragonboat, skerry (its Go client) or skerry-gateway")
+	system := flag.String("system", "", "etcd, dragonboat, redis, redis-cluster, skerry (its Go client) or skerry-gateway")
 	addresses := flag.String("addresses", "", "the addresses of the servers, separated by commas")
 	keyspace := flag.String("keyspace", "default", "the keyspace, for skerry")
 	flag.Parse()
@@ -63,10 +64,12 @@ func connect(system string, addresses []string, keyspace string) (generator, err
 		return connectEtcd(addresses)
 	case "dragonboat":
 		return connectDragonboat(addresses)
+	case "redis", "redis-cluster":
+		return &redis{address: addresses[0], isCluster: system == "redis-cluster"}, nil
 	case "skerry":
 		return connectSkerry(addresses, keyspace)
 	case "skerry-gateway":
 		return connectSkerryGateway(addresses)
 	}
-	return nil, fmt.Errorf("-system must be etcd, dragonboat, skerry or skerry-gateway, not %q", system)
+	return nil, fmt.Errorf("-system must be etcd, dragonboat, redis, redis-cluster, skerry or skerry-gateway, not %q", system)
 }

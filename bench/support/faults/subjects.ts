@@ -5,6 +5,7 @@ import { BenchCluster, keyspace } from '../bench_cluster.js';
 import { writableMsMax } from '../limits.js';
 import type { LoadGenerator } from '../load/generator.js';
 import type { LoadRequest } from '../load/protocol.js';
+import { readerOf } from '../load/readers.js';
 import { startGoGenerator } from '../load/systems.js';
 import { startEtcdTarget } from '../peers/etcd_target.js';
 import { type FilteredServer, groupIdOf } from './packet_filter.js';
@@ -35,7 +36,9 @@ export async function startSkerrySubject(disk: SlowDisk, data: Data, isCold: boo
     storeFlags: isCold ? ['--engine-cache-bytes', '1048576', '--engine-value-cache-bytes', '0'] : [],
   });
   await cluster.createKeyspace({ shards });
-  const generator = await startGoGenerator('skerry', cluster.local.placementAddresses, `-keyspace=${keyspace}`);
+  const client = await cluster.connect();
+  const reader = readerOf((key) => client.get(key));
+  const generator = await startGoGenerator('skerry', cluster.local.placementAddresses, reader, `-keyspace=${keyspace}`);
   await generator.fill('fill', data);
   const { stores } = cluster.local;
   // The restart also writes the memtables to table files.
@@ -88,7 +91,11 @@ export async function startEtcdSubject(disk: SlowDisk, data: Data): Promise<Subj
   }));
   const peers = members.filter(({ address }) => address !== etcd.leaderAddress);
   const followers = peers.map(({ address }) => address);
-  const generator = await startGoGenerator('etcd', followers);
+  const generator = await startGoGenerator(
+    'etcd',
+    followers,
+    readerOf((key) => etcd.get(key)),
+  );
   await generator.fill('fill', data);
   return {
     victim: must(

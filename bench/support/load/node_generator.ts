@@ -22,7 +22,7 @@ for await (const line of createInterface({ input: process.stdin })) {
     request.clientPerCaller === true
       ? await runWithOwnClients(request)
       : await runCallers(request, operations.create(request));
-  await operations.verify(request);
+  if (result.failed === 0) await operations.verify(request);
   console.log(JSON.stringify(result));
 }
 await Promise.all([kv, ...ownClients].map((one) => one.close()));

@@ -69,12 +69,11 @@ export class Operations {
     }
   }
 
-  /** Checks the invariant of an operation after a run. @throws Error if transfers have changed the total */
+  /** Checks the inserts of YCSB after a run without failures. @throws Error if the last one is missing */
   async verify({ operation, keys }: LoadRequest): Promise<void> {
-    if (!operation.startsWith('transfer')) return;
-    const accounts = await this.#kv.getMany<number>(Array.from({ length: keys }, (_, i) => ['account', i]));
-    const total = accounts.reduce((sum, { value }) => sum + (value ?? 0), 0);
-    if (total !== 0) throw new Error(`the balances add up to ${total} instead of 0`);
+    if (!operation.startsWith('YCSB')) return;
+    const last = keys + this.#inserted - 1;
+    if ((await this.#kv.get(['user', last])).value === null) throw new Error(`${operation}: record ${last} is missing`);
   }
 
   #transferInTransaction(accounts: readonly Key[]): Promise<void> {

@@ -16,6 +16,8 @@ export const loadRequest = z.object({
   rate: z.number().optional(),
   /** The time after which the Go generator repeats a "put or get" of etcd. */
   attemptMs: z.number().optional(),
+  /** The number of commands that a caller of Redis sends before it reads their replies. */
+  pipeline: z.number().optional(),
   keys: z.number(),
   valueBytes: z.number(),
   /** How long the load runs before the measured interval begins. */

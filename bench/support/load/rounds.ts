@@ -1,14 +1,17 @@
+import { must } from '../../../src/base/assert.js';
 import { settleSeconds } from '../limits.js';
 import { cpuSeconds, machineCpuSeconds } from '../process_meters.js';
 import { type Figures, type Report, showFigure } from '../report.js';
 import type { LoadGenerator } from './generator.js';
+import { checkLoad } from './load_check.js';
 import type { LoadRequest } from './protocol.js';
 import { warmUp } from '../warmup.js';
+import type { WriteCounts } from '../write_check.js';
 
 /** One load on one system. */
 export interface LoadCase extends Pick<
   LoadRequest,
-  'operation' | 'callers' | 'clientPerCaller' | 'keys' | 'valueBytes'
+  'operation' | 'callers' | 'clientPerCaller' | 'pipeline' | 'keys' | 'valueBytes'
 > {
   /** The name of the case in the report. */
   readonly name: string;
@@ -33,25 +36,32 @@ const failed = 'failed calls';
 /**
  * Measures each case once per round, and reverses the order in every other round. Changes in the speed of the
  * machine then affect all cases alike, and cancel out of the ratios within a round.
+ * @throws Error if the first round of a case does not write what the case describes
  */
 export async function measureInRounds(cases: readonly LoadCase[], schedule: Schedule, report: Report): Promise<void> {
   const failedInWarmup = new Map<LoadCase, number>();
   await warmUp(cases, schedule.warmup, async (load, seconds) => {
-    failedInWarmup.set(load, (failedInWarmup.get(load) ?? 0) + ((await measure(load, 0, seconds))[failed] ?? 0));
+    failedInWarmup.set(load, (failedInWarmup.get(load) ?? 0) + (await measure(load, 0, seconds)).failed);
   });
   for (let round = 0; round < schedule.rounds; round++) {
     for (const load of round % 2 === 0 ? cases : [...cases].reverse()) {
-      const figures = await measure(load, settleSeconds, schedule.seconds);
+      const run = (): Promise<Measurement> => measure(load, settleSeconds, schedule.seconds);
+      const { reader } = must(load.generators[0], 'a load generator');
+      const { figures } = await (round === 0 ? checkLoad(load.name, reader, load, run) : run());
       const earlier = round === 0 ? (failedInWarmup.get(load) ?? 0) : 0;
       report.add(load.name, { ...figures, [failed]: (figures[failed] ?? 0) + earlier });
     }
   }
 }
 
-async function measure(load: LoadCase, settle: number, seconds: number): Promise<Figures> {
-  const { operation, keys, valueBytes, generators, clientPerCaller } = load;
+interface Measurement extends WriteCounts {
+  readonly figures: Figures;
+}
+
+async function measure(load: LoadCase, settle: number, seconds: number): Promise<Measurement> {
+  const { operation, keys, valueBytes, generators, clientPerCaller, pipeline } = load;
   const callers = Math.ceil(load.callers / generators.length);
-  const request = { operation, keys, valueBytes, callers, clientPerCaller, settleSeconds: settle, seconds };
+  const request = { operation, keys, valueBytes, callers, clientPerCaller, pipeline, settleSeconds: settle, seconds };
   const pids = [...load.serverPids, ...generators.map(({ pid }) => pid)];
   const before = { own: sum(pids.map(cpuSeconds)), machine: machineCpuSeconds(), ms: performance.now() };
   const results = await Promise.all(generators.map((generator) => generator.run(request)));
@@ -59,15 +69,20 @@ async function measure(load: LoadCase, settle: number, seconds: number): Promise
   const otherSeconds = Math.max(0, machineCpuSeconds() - before.machine - ownSeconds);
   const failure = results.find((result) => result.failed > 0);
   if (failure !== undefined) console.log(`${load.name}: a call failed: ${failure.firstError}`);
-  return {
+  const counts = {
+    succeeded: sum(results.map((result) => result.succeeded)),
+    failed: sum(results.map((result) => result.failed)),
+  };
+  const figures = {
     [rate]: sum(results.map((result) => result.measured)) / seconds,
     // With several generators, these are the percentiles of the slowest one.
     'p50 ms': Math.max(...results.map((result) => result.p50Ms)),
     'p99 ms': Math.max(...results.map((result) => result.p99Ms)),
-    [cpu]: (ownSeconds * 1e6) / sum(results.map((result) => result.succeeded)),
+    [cpu]: (ownSeconds * 1e6) / counts.succeeded,
     [otherCores]: (otherSeconds * 1000) / (performance.now() - before.ms),
-    [failed]: sum(results.map((result) => result.failed)),
+    [failed]: counts.failed,
   };
+  return { ...counts, figures };
 }
 
 function sum(values: readonly number[]): number {

@@ -4,12 +4,16 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { Redis } from 'ioredis';
+import { connect } from '../../../src/client/index.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { startEtcdTarget } from '../peers/etcd_target.js';
 import { UsageError } from '../workload.js';
 import { LoadGenerator } from './generator.js';
+import type { DataReader } from './load_check.js';
+import { getFromDragonboat, jsonReaderOf, readerOf } from './readers.js';
 
 /** A running system with a connected load generator. */
 export interface System {
@@ -54,10 +58,11 @@ export function buildGoPrograms(...names: readonly ('load' | 'dragonboat')[]): v
 export function startGoGenerator(
   system: string,
   addresses: readonly string[],
+  reader: DataReader,
   ...flags: string[]
 ): Promise<LoadGenerator> {
   const args = [`-system=${system}`, `-addresses=${addresses.join(',')}`, ...flags];
-  return LoadGenerator.start(join(goBinaries, 'load'), args);
+  return LoadGenerator.start(join(goBinaries, 'load'), args, reader);
 }
 
 /** Returns an interpreter with the dependencies of the Python client. @throws UsageError if there is none */
@@ -81,24 +86,32 @@ export class Systems implements AsyncDisposable {
     const cluster = await startLocalCluster({ root: () => root, storeFlags });
     this.#cleanups.push(() => cluster.stop());
     await cluster.withAdmin((admin) => admin.createKeyspace('default', { shards, wait: true }));
+    const kv = await connect(cluster.connection);
+    this.#cleanups.push(() => kv.close());
+    const [jsonReader, byteReader] = [jsonReaderOf(kv), readerOf((key) => kv.raw.get(key))];
     const serverPids = [...cluster.stores, ...cluster.placements].map(({ pid }) => pid);
     const clientUrl = pathToFileURL(join(root, 'dist', 'src', 'client', 'index.js')).href;
     const args = [fileURLToPath(new URL('./node_generator.js', import.meta.url)), clientUrl, cluster.placement];
     const startClients = async (count: number): Promise<System> => {
-      const started = Array.from({ length: count }, () => this.#own(LoadGenerator.start(process.execPath, args)));
+      const started = Array.from({ length: count }, () =>
+        this.#own(LoadGenerator.start(process.execPath, args, jsonReader)),
+      );
       return { generators: await Promise.all(started), serverPids };
     };
     const startGoClient = async (): Promise<System> => {
-      return { generators: [await this.#own(startGoGenerator('skerry', cluster.placementAddresses))], serverPids };
+      return {
+        generators: [await this.#own(startGoGenerator('skerry', cluster.placementAddresses, byteReader))],
+        serverPids,
+      };
     };
     const startGatewayClient = async (): Promise<System> => {
       const addresses = cluster.stores.map(({ address }) => address);
-      return { generators: [await this.#own(startGoGenerator('skerry-gateway', addresses))], serverPids };
+      return { generators: [await this.#own(startGoGenerator('skerry-gateway', addresses, byteReader))], serverPids };
     };
     const startPythonClient = async (python: string, kind: string): Promise<System> => {
       const root = join(packageRoot, 'clients', 'python');
       const command = [`PYTHONPATH=${join(root, 'src')}`, python, join(root, 'tools', 'load.py')];
-      const started = LoadGenerator.start('env', [...command, kind, cluster.placement]);
+      const started = LoadGenerator.start('env', [...command, kind, cluster.placement], byteReader);
       return { generators: [await this.#own(started)], serverPids };
     };
     const first = await startClients(1);
@@ -112,7 +125,13 @@ export class Systems implements AsyncDisposable {
     const etcd = await startEtcdTarget();
     this.#cleanups.push(() => etcd.stop());
     // The leader is the fastest route.
-    const generator = await this.#own(startGoGenerator('etcd', [etcd.leaderAddress]));
+    const generator = await this.#own(
+      startGoGenerator(
+        'etcd',
+        [etcd.leaderAddress],
+        readerOf((key) => etcd.get(key)),
+      ),
+    );
     return { name: etcd.name, generators: [generator], serverPids: etcd.members.map(({ pid }) => pid) };
   }
 
@@ -121,7 +140,8 @@ export class Systems implements AsyncDisposable {
     console.log('starting dragonboat');
     const directory = await mkdtemp(join(tmpdir(), 'dragonboat-'));
     this.#cleanups.push(() => rm(directory, { recursive: true, force: true }));
-    const all = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
+    const ports = await freePorts(6);
+    const all = ports.map((port) => `127.0.0.1:${port}`);
     const [addresses, raft] = [all.slice(0, 3), all.slice(3).join(',')];
     const serverPids = addresses.map((address, i) => {
       const flags = { id: i + 1, address, raft, shards, dir: join(directory, String(i + 1)) };
@@ -141,7 +161,16 @@ export class Systems implements AsyncDisposable {
       });
       return member.pid ?? 0;
     });
-    return { generators: [await this.#own(startGoGenerator('dragonboat', addresses))], serverPids };
+    const reader = readerOf((key) => getFromDragonboat(ports[0] ?? 0, key));
+    return { generators: [await this.#own(startGoGenerator('dragonboat', addresses, reader))], serverPids };
+  }
+
+  /** Starts a Go client of the Redis protocol. In cluster mode, it sends each command to the node of its slot. */
+  async startRedisClient(system: 'redis' | 'redis-cluster', port: number): Promise<LoadGenerator> {
+    const client = new Redis(port, '127.0.0.1');
+    this.#cleanups.push(() => Promise.resolve(client.disconnect()));
+    const reader = readerOf((key) => client.getBuffer(key));
+    return this.#own(startGoGenerator(system, [`127.0.0.1:${port}`], reader));
   }
 
   async #own(started: Promise<LoadGenerator>): Promise<LoadGenerator> {

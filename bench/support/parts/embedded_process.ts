@@ -9,6 +9,8 @@ export interface LoadRequest {
   readonly operation: 'put' | 'get';
   readonly callers: number;
   readonly calls: number;
+  /** Whether to check what the puts have written, which takes time. */
+  readonly isChecked?: boolean;
 }
 
 interface KeyValueSystem {
@@ -23,7 +25,7 @@ interface Level {
 
 interface Sqlite {
   exec(sql: string): void;
-  prepare(sql: string): { run(...values: string[]): unknown; pluck(): { get(key: string): string } };
+  prepare(sql: string): { run(...values: string[]): unknown; pluck(): { get(key: string): string | undefined } };
 }
 
 const [name, target, libraries] = process.argv.slice(2) as [SystemName, string, string];
@@ -54,17 +56,19 @@ const systems: Record<SystemName, () => Promise<KeyValueSystem> | KeyValueSystem
     ];
     return {
       put: (key, value) => put.run(key, JSON.stringify(value)),
-      get: (key): unknown => JSON.parse(get.get(key)),
+      get: (key): unknown => JSON.parse(get.get(key) ?? 'null'),
     };
   },
 };
 
 const keys = 1_000;
-const value = 'x'.repeat(256);
+const valueBytes = 256;
+let loads = 0;
 const system = await systems[name]();
 
 /** Returns the median latency in microseconds. */
 async function runLoad({ operation, callers, calls }: LoadRequest): Promise<number> {
+  const value = String(++loads).padEnd(valueBytes, 'x');
   const latenciesMs: number[] = [];
   let next = 0;
   const runCaller = async (): Promise<void> => {
@@ -78,7 +82,21 @@ async function runLoad({ operation, callers, calls }: LoadRequest): Promise<numb
   return 1_000 * (latenciesMs.sort((a, b) => a - b)[calls >> 1] ?? NaN);
 }
 
-await system.put('first', value);
-process.on('message', (request: LoadRequest) => void runLoad(request).then((medianUs) => process.send?.(medianUs)));
+async function runCheckedLoad(request: LoadRequest): Promise<number> {
+  // It is imported only now, so that it adds nothing to the figures of the start.
+  const { checkWrites } = await import('../write_check.js');
+  const read = async (key: number): Promise<Buffer | null> => {
+    const found = (await system.get(`key${key}`)) as string | { readonly value: string | null } | null | undefined;
+    const value = typeof found === 'object' ? found?.value : found;
+    return typeof value === 'string' ? Buffer.from(value) : null;
+  };
+  const run = async () => ({ medianUs: await runLoad(request), succeeded: request.calls, failed: 0 });
+  return (await checkWrites({ name, keys, order: 'sequential', valueBytes, read }, run)).medianUs;
+}
+
+await system.put('first', 'x'.repeat(valueBytes));
+process.on('message', (request: LoadRequest) => {
+  void (request.isChecked === true ? runCheckedLoad : runLoad)(request).then((medianUs) => process.send?.(medianUs));
+});
 process.on('disconnect', () => process.exit());
 process.send?.(0);

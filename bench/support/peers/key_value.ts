@@ -5,6 +5,7 @@ import { settleSeconds } from '../limits.js';
 import { rawSyncsPerSecond } from '../raw_sync.js';
 import { type Report, showFigure, showSpread } from '../report.js';
 import { workload, type Workload } from '../workload.js';
+import { checkWrites, countWrites, type IntendedWrites } from '../write_check.js';
 import { startEtcdTarget } from './etcd_target.js';
 import { startRevisionTarget } from './revision_target.js';
 import { startSkerryTarget } from './skerry_target.js';
@@ -44,10 +45,25 @@ export async function compareTargets(
   report: Report,
 ): Promise<void> {
   const value = randomBytes(options.value);
+  const describeWrites = (target: Target, order: IntendedWrites['order']): IntendedWrites => ({
+    ...{ name: target.name, keys: options.keys, order, valueBytes: options.value },
+    read: (number) => target.get(what === 'transaction' ? `{user${number}}` : `user${number}`),
+  });
+  const checked = new Set<Target>();
   const drive = (target: Target, clients: number, seconds: number): Promise<LoadOutcome> => {
     const prng = new Prng(Math.floor(performance.now()));
-    return keepOutstanding(clients, seconds, () => work(target, formatKey(prng.int(0, options.keys - 1)), value));
+    const load = (): Promise<LoadOutcome> =>
+      keepOutstanding(clients, seconds, () => work(target, formatKey(prng.int(0, options.keys - 1)), value));
+    if (what === 'get' || checked.has(target)) return load();
+    // The first load is never measured, and only it finds the keys without this value.
+    checked.add(target);
+    return checkWrites(describeWrites(target, 'random'), async () => countWrites(await load()));
   };
+  const fill = (target: Target): Promise<unknown> =>
+    checkWrites(describeWrites(target, 'sequential'), async () => {
+      await repeat(options.keys, 256, (number) => target.put(formatKey(number), value));
+      return { succeeded: options.keys, failed: 0 };
+    });
   const measure = async (target: Target, clients: number): Promise<void> => {
     // Warm up again, because this target was idle while the others were measured.
     await drive(target, clients, settleSeconds);
@@ -57,7 +73,7 @@ export async function compareTargets(
   };
   for (const target of targets) {
     // Load the keys that gets will read, and warm up the code, caches and routes.
-    if (what === 'get') await repeat(options.keys, 256, (number) => target.put(formatKey(number), value));
+    if (what === 'get') await fill(target);
     if (options.warmup > 0) await drive(target, Math.max(...options.clients), options.warmup);
   }
   for (const clients of options.clients) {

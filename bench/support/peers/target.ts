@@ -8,7 +8,7 @@ export interface Target {
   readonly dataDir: string;
   put(key: string, value: Buffer): Promise<unknown>;
   /** Performs a linearizable read. */
-  get(key: string): Promise<unknown>;
+  get(key: string): Promise<Uint8Array | null>;
   /** Writes an entry with its own TTL of ttlSeconds. */
   putWithTtl(key: string, value: Buffer): Promise<unknown>;
   /** Atomically writes all `keys` unless the key `absent` exists. Returns whether they were written. */

@@ -1,0 +1,87 @@
+import { checkTotal, checkWrites, type WriteCounts } from '../write_check.js';
+import type { LoadRequest } from './protocol.js';
+
+/** A key that a load writes, such as ['user', 7]. A system without tuple keys joins the parts. */
+export type KeyParts = readonly (string | number)[];
+
+/** Reads a system's data with a client other than the load generator. */
+export interface DataReader {
+  readonly bytes: (key: KeyParts) => Promise<Uint8Array | null>;
+  /** Reads what an operation without the suffix "bytes" has written, if the generator encodes that as JSON. */
+  readonly json?: (key: KeyParts) => Promise<Uint8Array | null>;
+}
+
+type Load = Pick<LoadRequest, 'operation' | 'callers' | 'keys' | 'valueBytes'>;
+
+/** These write nothing, and fail by themselves if a key is missing. The fill before them is checked. */
+const reads = ['get', 'get bytes', 'list'];
+
+/**
+ * Runs a load of a generator, and checks what its operation has written.
+ * @throws Error if the data does not match the load, or if the operation has no check
+ */
+export function checkLoad<Counts extends WriteCounts>(
+  name: string,
+  reader: DataReader,
+  { operation, callers, keys, valueBytes }: Load,
+  run: () => Promise<Counts>,
+): Promise<Counts> {
+  const read = (...key: KeyParts): Promise<Uint8Array | null> =>
+    reader.json === undefined || operation.endsWith(' bytes') ? reader.bytes(key) : reader.json(key);
+  const readNumber = async (...key: KeyParts): Promise<number> =>
+    Number(Buffer.from((await read(...key)) ?? []).toString());
+  const users = { name, keys, valueBytes, read: (key: number) => read('user', key) };
+  switch (operation.replace(/ (bytes|once|with atomic)$/, '')) {
+    case 'fill':
+      return checkWrites({ ...users, order: 'sequential' }, run);
+    case 'put':
+      return checkWrites({ ...users, order: 'random' }, run);
+    case 'put or get':
+      return checkHalf(run, (half) =>
+        checkWrites({ ...users, order: 'random', read: (key) => read('user', keys + key) }, half),
+      );
+    case 'atomic':
+      return checkWrites(
+        { ...users, keys: callers, order: 'sequential', read: (at) => read('order', at, 'line') },
+        run,
+      );
+    case 'update':
+      return checkTotal(name, () => readNumber('updated'), run);
+    case 'increment':
+      return checkTotal(name, () => readNumber('incremented'), run);
+    case 'transfer':
+      return checkTransfers(
+        name,
+        () => Promise.all(Array.from({ length: keys }, (_, at) => readNumber('account', at))),
+        run,
+      );
+    default:
+      // The keys of YCSB are skewed, so its generator checks the inserted records itself.
+      if (reads.includes(operation) || operation.startsWith('YCSB')) return run();
+      throw new Error(`${name}: the operation "${operation}" has no check of its writes`);
+  }
+}
+
+/** Passes the counts of every other call to the check. */
+async function checkHalf<Counts extends WriteCounts>(
+  run: () => Promise<Counts>,
+  check: (half: () => Promise<WriteCounts & { all: Counts }>) => Promise<{ all: Counts }>,
+): Promise<Counts> {
+  const { all } = await check(async () => {
+    const all = await run();
+    return { all, succeeded: Math.floor(all.succeeded / 2), failed: all.failed };
+  });
+  return all;
+}
+
+async function checkTransfers<Counts extends WriteCounts>(
+  name: string,
+  readBalances: () => Promise<number[]>,
+  run: () => Promise<Counts>,
+): Promise<Counts> {
+  const before = await readBalances();
+  const counts = await run();
+  const after = await readBalances();
+  if (after.join() !== before.join() && after.reduce((sum, balance) => sum + balance) === 0) return counts;
+  throw new Error(`${name}: the comparison is invalid: the balances went from ${before.join()} to ${after.join()}`);
+}
