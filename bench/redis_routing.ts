@@ -75,7 +75,7 @@ export const run = workload('redis-routing', specs, async (options, report) => {
     const requests = RedisPipeline.encode(
       Array.from({ length: requestsPerCase }, (_, at) => commands[command](at, keys)),
     );
-    if (command === 'set') for (const build of builds) await writeKeys(build, requests, keys, setBytes);
+    if (command === 'set') for (const build of builds) await writeKeys(build, requests.slice(0, keys), keys, setBytes);
     const shares = Array.from({ length: connections }, (_, share) =>
       requests.filter((_, at) => at % connections === share),
     );
