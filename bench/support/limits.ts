@@ -37,5 +37,5 @@ export const evictionPauseMs = 500;
 /** The number of keys that the check of a load reads before and after it, and how many it reads at a time. */
 export const checkedKeysMax = 1_000;
 export const readWidth = 64;
-/** The standard deviations by which the keys that a random load has changed may differ from the expectation. */
+/** The standard deviations by which the number of keys that a random load changes may vary. */
 export const writeCheckDeviations = 6;

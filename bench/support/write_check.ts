@@ -32,7 +32,7 @@ export function countWrites(outcome: LoadOutcome): LoadOutcome & WriteCounts {
 
 /**
  * Runs a load, whose values must differ from the stored ones, and returns its counts.
- * @throws Error if it has changed too few or too many of a sample of the keys, or wrote values of another size
+ * @throws Error if it has changed too few or too many of a sample of the keys, or wrote another size
  */
 export async function checkWrites<Counts extends WriteCounts>(
   { name, keys, order, valueBytes, read }: IntendedWrites,

@@ -7,7 +7,7 @@ export type KeyParts = readonly (string | number)[];
 /** Reads a system's data with a client other than the load generator. */
 export interface DataReader {
   readonly bytes: (key: KeyParts) => Promise<Uint8Array | null>;
-  /** Reads what an operation without the suffix "bytes" has written, if the generator encodes that as JSON. */
+  /** For a generator that writes JSON, except in its operations with the suffix "bytes". */
   readonly json?: (key: KeyParts) => Promise<Uint8Array | null>;
 }
 
