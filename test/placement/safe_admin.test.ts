@@ -9,6 +9,7 @@ import { startCluster } from '../../src/testing/index.js';
 import { shardId as idOf, shardsOf, storesOf } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { ScriptedCluster, withoutBalance } from './support/scripted_cluster.js';
+import { startWholeCluster } from './support/whole_cluster.js';
 
 async function setUp(t: Test, stores: number) {
   const cluster = await startCluster({ stores, seed: 1 });
@@ -76,19 +77,27 @@ t.test('an option of a dry run or an event filter that is undefined has its defa
 });
 
 t.test('the only replica of a shard moves without an election timeout', async (t) => {
-  const { cluster, admin } = await setUp(t, 3);
-  await admin.createKeyspace('single', { replicas: 1, wait: true });
-  const shard = must((await shardsOf(admin, 'single'))[0], 'a shard');
+  // The clock of startCluster() would add a pause of this process to the time of a write.
+  const { clock, cluster, admin, connect } = await startWholeCluster(t, { stores: 3, placements: 1 });
+  await cluster.createKeyspace('single', { replicas: 1 });
+  const shard = must((await admin((client) => shardsOf(client, 'single')))[0], 'a shard');
   const [fromStoreId = 0] = storesOf(shard);
-  const kv = await cluster.connect({ keyspace: 'single' });
-  await admin.moveReplica({ shardId: idOf(shard), fromStoreId, toStoreId: (fromStoreId % 3) + 1, wait: false });
+  const kv = await connect('single');
+  const move = { shardId: idOf(shard), fromStoreId, toStoreId: (fromStoreId % 3) + 1, wait: false };
+  await admin((client) => client.moveReplica(move));
+  const isMoved = (): boolean =>
+    cluster
+      .shards()
+      .some(
+        ({ shardId, replicas }) => shardId === move.shardId && !replicas.some(({ storeId }) => storeId === fromStoreId),
+      );
   const waitsMs: number[] = [];
-  while (storesOf(await admin.getShard(idOf(shard))).includes(fromStoreId)) {
-    const beginMs = cluster.now();
-    await kv.set('a', 1);
-    waitsMs.push(cluster.now() - beginMs);
-    await cluster.advance(20);
-  }
+  do {
+    const beginMs = clock.nowMs;
+    await clock.resolve(kv.set('a', '1'));
+    waitsMs.push(clock.nowMs - beginMs);
+    await clock.advance(20);
+  } while (!isMoved());
   t.ok(Math.max(...waitsMs) < 500, `the longest write took ${Math.max(...waitsMs)} ms of simulated time`);
 });
 
