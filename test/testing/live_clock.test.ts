@@ -40,3 +40,13 @@ t.test('work that delays the clock does not shorten a later timeout', async (t) 
   const tookMs = performance.now() - beganMs;
   t.ok(tookMs > timeoutMs - pauseMs - lateMs, `a timeout of ${timeoutMs} ms took ${tookMs} ms`);
 });
+
+t.test('two clocks stay together although one of them has more work', async (t) => {
+  const [busy, idle] = [startClock().clock, startClock().clock];
+  // The clocks are read in an order in which a pause between two readings cannot fail the test.
+  const leadMs = busy.nowMs - idle.nowMs;
+  busy.addTimer(5 * lateMs, () => block(2 * lateMs));
+  await Promise.all([busy.jump(200 * lateMs), idle.jump(200 * lateMs)]);
+  const idleMs = idle.nowMs;
+  t.ok(busy.nowMs - idleMs > leadMs - lateMs);
+});

@@ -10,6 +10,31 @@ import { type Timer, VirtualClock } from './virtual_runtime.js';
 const headStartMsMax = 60_000;
 
 /**
+ * The real time, without the periods in which a clock was catching up. All clocks of the process share it, so
+ * that two clusters do not drift apart.
+ */
+class LiveTime {
+  readonly #holders = new Set<LiveClock>();
+  #heldAtMs = 0;
+  #lostMs = 0;
+
+  nowMs(): number {
+    return (this.#holders.size > 0 ? this.#heldAtMs : realNowMs()) - this.#lostMs;
+  }
+
+  hold(clock: LiveClock): void {
+    if (this.#holders.size === 0) this.#heldAtMs = realNowMs();
+    this.#holders.add(clock);
+  }
+
+  release(clock: LiveClock): void {
+    if (this.#holders.delete(clock) && this.#holders.size === 0) this.#lostMs += realNowMs() - this.#heldAtMs;
+  }
+}
+
+const liveTime = new LiveTime();
+
+/**
  * A virtual clock that advances at the speed of real time and can also skip ahead. One real timer waits for
  * the next due event. Consecutive event-loop tasks take no virtual time.
  *
@@ -21,7 +46,7 @@ const headStartMsMax = 60_000;
  * soon as it waits for a socket or a thread, whose timeout would then expire at once.
  */
 export class LiveClock extends VirtualClock {
-  /** The real time that corresponds to virtual time 0. It is null until the clock follows real time. */
+  /** The live time that corresponds to virtual time 0. It is null until the clock follows real time. */
   #originMs: number | null = null;
   #pass: Promise<void> | null = null;
   #realTimer: TimerHandle | null = null;
@@ -33,7 +58,7 @@ export class LiveClock extends VirtualClock {
   /** Skips ahead to the real wall time and starts following real time. */
   follow(): void {
     this.now = Math.max(this.now, realWallMs() - this.wallOriginMs);
-    this.#originMs = realNowMs() - this.now;
+    this.#originMs = liveTime.nowMs() - this.now;
     this.wallOriginMs = realWallMs() - this.now;
     this.#arm();
   }
@@ -51,7 +76,7 @@ export class LiveClock extends VirtualClock {
 
   /** Skips ahead by `ms`. Resolves when all events that are due in that time have run. */
   async jump(ms: number): Promise<void> {
-    this.#originMs = (this.#originMs ?? realNowMs()) - ms;
+    this.#originMs = (this.#originMs ?? liveTime.nowMs()) - ms;
     const untilMs = this.#dueMs();
     do await this.#run();
     while (this.now < untilMs);
@@ -70,13 +95,14 @@ export class LiveClock extends VirtualClock {
   }
 
   #dueMs(): number {
-    return this.#originMs === null ? this.now : realNowMs() - this.#originMs;
+    return this.#originMs === null ? this.now : liveTime.nowMs() - this.#originMs;
   }
 
   /** Runs the due events. Only one pass runs at a time. */
   #run(): Promise<void> {
     this.#disarm();
     this.#pass ??= this.#passThrough().finally(() => {
+      liveTime.release(this);
       this.#pass = null;
       this.#arm();
     });
@@ -85,12 +111,9 @@ export class LiveClock extends VirtualClock {
 
   async #passThrough(): Promise<void> {
     let catchUpToMs = 0;
-    let lastRealMs = 0;
     for (;;) {
       await this.settle();
-      const realMs = realNowMs();
-      if (this.now < catchUpToMs && this.#originMs !== null) this.#originMs += realMs - lastRealMs;
-      lastRealMs = realMs;
+      if (this.now >= catchUpToMs) liveTime.release(this);
       const dueMs = this.#dueMs();
       const timer = this.timers.minKey();
       if (timer === undefined || timer.atMs > dueMs + earlyMs) {
@@ -99,7 +122,10 @@ export class LiveClock extends VirtualClock {
       }
       this.timers.delete(timer);
       if (timer.cancelled) continue;
-      if (this.now >= catchUpToMs && dueMs - timer.atMs > lateMs) catchUpToMs = dueMs;
+      if (this.now >= catchUpToMs && dueMs - timer.atMs > lateMs) {
+        catchUpToMs = dueMs;
+        liveTime.hold(this);
+      }
       this.now = Math.max(this.now, timer.atMs, this.now < catchUpToMs ? 0 : dueMs);
       timer.fn();
     }
