@@ -4,7 +4,7 @@ import t from 'tap';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { Permissions } from '../../../src/access/permissions.js';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
-import { scannedRowsMax } from '../../../src/frontends/redis/limits.js';
+import { censusRestMsMin, scannedRowsMax } from '../../../src/frontends/redis/limits.js';
 import { hashToken } from '../../../src/access/token.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
@@ -19,7 +19,7 @@ function userWith(name: string, prefix: string): Permissions {
 
 let version = 3;
 const [narrow, wide] = [userWith('narrow', 'app:'), userWith('wide', '')];
-const { connect, ports } = await redisFor(
+const { cluster, connect, ports } = await redisFor(
   t,
   {
     clusterVersion: () => version,
@@ -153,7 +153,11 @@ t.test('INFO counts the keys of each database', async (t) => {
   await redis.multi().select(15).set('a', 1, 'EX', 10_000).set('b', 1).select(0).exec();
   const counts = { db0: `keys=${names.length + 2},expires=0,avg_ttl=0`, db15: /^keys=2,expires=1,avg_ttl=\d{7,8}$/ };
   assertMatch(t, await infoFields(redis, 'keyspace'), counts);
-  await until('the default sections catch up', async () => (await infoFields(other))['db0'] === counts.db0);
+  await until('the default sections catch up', async () => {
+    // The pause between two counts is a multiple of their duration, so it can be minutes on a busy machine.
+    await cluster.advance(censusRestMsMin);
+    return (await infoFields(other))['db0'] === counts.db0;
+  });
 });
 
 t.test('these commands need grants for the whole keyspace', async (t) => {
