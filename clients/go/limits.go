@@ -83,6 +83,9 @@ const (
 	// cachedRoutesDefault bounds the route cache. A full cache evicts one in evictedRoutesDivisor routes at once.
 	cachedRoutesDefault  = 131_072
 	evictedRoutesDivisor = 8
+	// routeDispute is how long placement must contradict a cached route before it wins. It lags far less behind
+	// the stores.
+	routeDispute = 2 * time.Second
 	// lookupKeysMax bounds the keys of one request for routes, which then has at most 1 MiB.
 	lookupKeysMax = 256
 	// queuedLookupsMax bounds the keys that wait for a lookup. An operation whose key is dropped requests it again.

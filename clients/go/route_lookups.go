@@ -130,5 +130,10 @@ func (k *keyspace) listRoutes(ctx context.Context, request *kvpb.ListRoutesReque
 		return nil, e
 	}
 	k.applyRoutes(page.Routes, page.Stores)
+	for _, route := range page.Routes {
+		if k.evictDisputed(route.GetShard(), time.Now()) {
+			k.applyRoute(route)
+		}
+	}
 	return &page, nil
 }

@@ -80,3 +80,22 @@ func TestRejectedSubscriptionWaitsForTheHint(t *testing.T) {
 	first := receive(t, attempts)
 	expect(t, receive(t, attempts).Sub(first) >= 400*time.Millisecond, true)
 }
+
+func TestRoutesFromBeforeARestoreAreReplaced(t *testing.T) {
+	cluster := startFakeCluster(t)
+	client := cluster.connect(Config{})
+	k := client.keyspace.Load()
+	restored := k.find([]byte("z"))
+	cluster.push(client, fakeRoute(restored.shardID, 8, "", "m", 1, 1), fakeRoute(77, 8, "m", "", 1, 1))
+	expect(t, k.findRoutes([]string{"z"}), nil)
+	expect(t, k.find([]byte("z")).shardID, 77)
+
+	result := startDelete(t.Context(), client, "z")
+	op := cluster.nextOp()
+	for ; op.ShardId == 77; op = cluster.nextOp() {
+		op.fail(&kvpb.Error{Detail: &kvpb.Error_ShardNotFound{ShardNotFound: &kvpb.ShardNotFound{}}})
+	}
+	op.succeed()
+	check(t, <-result)
+	expect(t, k.find([]byte("z")).hasEpochOf(restored), true)
+}

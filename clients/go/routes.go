@@ -7,6 +7,7 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"skerry/internal/pb/kvpb"
 )
@@ -29,6 +30,8 @@ type route struct {
 	writes *shardWrites
 	// lastUse is the cache's clock when the route was last used. The copies of a route share it.
 	lastUse *atomic.Uint64
+	// disputedAt is when a lookup first contradicted the route, or zero.
+	disputedAt time.Time
 }
 
 func (r *route) hasEpochOf(other *route) bool {
@@ -36,7 +39,8 @@ func (r *route) hasEpochOf(other *route) bool {
 }
 
 // routeCache has a keyspace's shards as sorted, disjoint ranges. Updates come from lookups, pushed changes and
-// error responses in any order, so an older epoch or term never replaces a newer one.
+// error responses in any order, so an older epoch or term never replaces a newer one, unless lookups keep
+// contradicting it.
 type routeCache struct {
 	session   *session
 	routesMax int
@@ -64,17 +68,52 @@ func (c *routeCache) firstEndingAfter(key []byte) int {
 	return sort.Search(len(c.routes), func(i int) bool { return c.routes[i].endsAfter(key) })
 }
 
+func newRoute(shard *kvpb.Shard) *route {
+	r := &route{span: span{shard.GetStartKey(), shard.GetEndKey()}, shardID: shard.GetShardId()}
+	r.confVer, r.version = shard.GetEpoch().GetConfVer(), shard.GetEpoch().GetVersion()
+	for _, replica := range shard.GetReplicas() {
+		if replica.Role != kvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
+			r.voters = append(r.voters, replica.StoreId)
+		}
+	}
+	return r
+}
+
+// evictDisputed takes the result of a lookup that has been applied, and evicts the routes that have kept it
+// out for too long. The cluster was then restored, and will never reach their epochs.
+func (c *routeCache) evictDisputed(shard *kvpb.Shard, now time.Time) (hasEvicted bool) {
+	found := newRoute(shard)
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	from := c.firstEndingAfter(found.start)
+	to := from
+	for ; to < len(c.routes) && c.routes[to].overlaps(found.span); to++ {
+		r := *c.routes[to]
+		isSameSpan := bytes.Equal(r.start, found.start) && bytes.Equal(r.end, found.end)
+		switch {
+		case r.hasEpochOf(found) && isSameSpan && slices.Equal(r.voters, found.voters):
+			r.disputedAt = time.Time{}
+		case r.disputedAt.IsZero():
+			r.disputedAt = now
+		case now.Sub(r.disputedAt) >= routeDispute:
+			hasEvicted = true
+		}
+		c.routes[to] = &r
+	}
+	if hasEvicted {
+		for _, r := range c.routes[from:to] {
+			c.session.retire(r.writes)
+		}
+		c.routes = slices.Delete(c.routes, from, to)
+	}
+	return hasEvicted
+}
+
 func (c *routeCache) applyShard(shard *kvpb.Shard) {
 	if shard.GetEpoch() == nil {
 		return
 	}
-	fresh := &route{span: span{shard.StartKey, shard.EndKey}, shardID: shard.ShardId}
-	fresh.confVer, fresh.version = shard.Epoch.ConfVer, shard.Epoch.Version
-	for _, replica := range shard.Replicas {
-		if replica.Role != kvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
-			fresh.voters = append(fresh.voters, replica.StoreId)
-		}
-	}
+	fresh := newRoute(shard)
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	from := c.firstEndingAfter(fresh.start)

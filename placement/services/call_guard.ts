@@ -78,7 +78,9 @@ export function callerGeneration({ metadata }: Pick<GuardedCall, 'metadata'>): n
 export function findGenerationError(member: PlacementMember, generation = 0): TypedError | null {
   if (generation <= member.state.generation) return null;
   member.suspectGeneration(generation);
-  const message = `this member has not taken part in the recovery of placement that began generation ${generation}`;
+  const message =
+    `this member has not taken part in the recovery of placement that began generation ${generation}; ` +
+    'if the whole cluster was restored from before that recovery, restart the client';
   return { ...placementUnavailable(''), message };
 }
 

@@ -86,6 +86,8 @@ export const keyQueueSlots = 4_096;
 
 /** The retry backoff, from about one round trip up to a small fraction of an election. */
 export const retryDelays: DelayBounds = { firstMs: 10, maxMs: 250 };
+/** How long placement must contradict a cached route before it wins. It lags far less behind the stores. */
+export const routeDisputeMs = 2_000;
 /** The number of redirects followed without backoff. More than that suggests that the leader is changing. */
 export const redirectsMax = 3;
 /**

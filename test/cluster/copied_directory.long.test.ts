@@ -74,7 +74,7 @@ await t.test('all servers are restored from copies of different ages, by the ste
   flags.push('--accept-restore', 'drill');
   await Promise.all(cluster.stores.map((store) => store.start()));
   const member = must(cluster.placements[0], 'a member');
-  const members = cluster.placementAddresses.map((address, at) => [at + 1, address]);
+  const members = cluster.placementAddresses.map((address, at) => [at + 1, address] as const);
   const config = join(cluster.dataDir, 'placement.yaml');
   const dataDir = join(cluster.dataDir, member.name);
   writeFileSync(config, JSON.stringify({ member_id: 1, members: Object.fromEntries(members), data_dir: dataDir }));

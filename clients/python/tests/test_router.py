@@ -169,8 +169,8 @@ def test_an_old_route_never_replaces_a_newer_one() -> None:
     def find_ids() -> list[int | None]:
         return [None if found is None else found.id for found in map(routes.find, (b"a", b"m", b"z"))]
 
-    routes.add_route(kv.ShardRoute(shard=shard(1, b"", b""), leader_store_id=1, term=2))
-    routes.add_route(kv.ShardRoute(shard=shard(1, b"", b""), leader_store_id=0, term=1))
+    routes.add_route(kv.ShardRoute(shard=shard(1, b"", b""), leader_store_id=1, term=2), now=0)
+    routes.add_route(kv.ShardRoute(shard=shard(1, b"", b""), leader_store_id=0, term=1), now=0)
     routes.add_shard(shard(1, b"", b"m", version=2))
     routes.add_shard(shard(1, b"", b"", conf_ver=9))
     assert find_ids() == [1, None, None]

@@ -74,3 +74,18 @@ async def test_a_busy_member_is_asked_again_after_its_hint(fake: FakeCluster) ->
     fake.list_routes = list_routes
     await put(fake, "b")
     assert times[1] - times[0] >= 0.39
+
+
+async def test_routes_from_before_a_restore_are_replaced(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "ROUTE_DISPUTE", 0.2)
+    fake.list_routes = lambda _: fake.page([shard(1, b"", b"m", version=8), shard(77, b"m", b"", version=8)])
+    await put(fake, "z")
+    fake.list_routes = lambda _: fake.page([shard(1, b"", b"")])
+    call = asyncio.create_task(fake.client.put("z", 1))
+    rejections = 0
+    while (op := await fake.next_op()).shard_id == 77:
+        fake.fail(op, kv.Error(shard_not_found=kv.ShardNotFound()))
+        rejections += 1
+    fake.succeed(op)
+    await call
+    assert (op.shard_id, rejections > 1) == (1, True)

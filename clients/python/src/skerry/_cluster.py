@@ -130,7 +130,7 @@ class Cluster:
                     self.placement.cluster_id, store.store_id, store.address, self.transport, self.tasks
                 )
         for route in page.routes:
-            self.routes.add_route(route)
+            self.routes.add_route(route, now())
         return page
 
     async def close(self) -> None:

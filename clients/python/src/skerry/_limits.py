@@ -79,6 +79,8 @@ CACHED_ROUTES_MAX = 131_072
 EVICTED_ROUTES_SHARE = 1 / 8
 # The pause between two lookups of one shard, so that an election does not flood placement.
 REFRESH_PAUSE = 0.1
+# How long placement must contradict a cached route before it wins. It lags far less behind the stores.
+ROUTE_DISPUTE = 2.0
 RANGE_PAGE_ENTRIES = 1000
 # The keys that a watch remembers, to find the deletions that it missed while it was disconnected.
 WATCHED_KEYS_MAX = 2_000_000

@@ -1,6 +1,7 @@
 """The route cache: sorted, disjoint ranges of sort keys, which in a hash keyspace begin with the hash.
 
-Lookups and errors arrive in any order, so an older epoch or term never replaces a newer one.
+Lookups and errors arrive in any order, so an older epoch or term never replaces a newer one, unless lookups
+keep contradicting it.
 """
 
 from bisect import bisect_left, bisect_right
@@ -29,6 +30,8 @@ class Shard:
     """It belongs to the Session."""
     last_use: int = 0
     """The clock of the cache when the shard was last used."""
+    disputed_at: float | None = None
+    """When a lookup first contradicted the shard."""
 
     def contains(self, key: bytes) -> bool:
         return self.start <= key and (key < self.end or not self.end)
@@ -42,6 +45,16 @@ class Shard:
     def forget_leader(self, store_id: int) -> None:
         if self.leader == store_id:
             self.leader = 0
+
+
+def _to_shard(message: kv_pb2.Shard) -> Shard:
+    voters = tuple(one.store_id for one in message.replicas if one.role != kv_pb2.REPLICA_ROLE_LEARNER)
+    epoch = message.epoch
+    return Shard(message.shard_id, message.start_key, message.end_key, epoch.version, epoch.conf_ver, voters)
+
+
+def _describe(shard: Shard) -> tuple[object, ...]:
+    return shard.id, shard.start, shard.end, shard.version, shard.conf_ver, shard.voters
 
 
 class Routes:
@@ -71,31 +84,51 @@ class Routes:
         shard = self._shards[at - 1]
         return shard.start if shard.contains(key) else shard.end
 
-    def add_route(self, route: kv_pb2.ShardRoute) -> None:
+    def add_route(self, route: kv_pb2.ShardRoute, now: float) -> None:
+        """Adds the result of a lookup."""
         self.add_shard(route.shard)
+        if self._evict_disputed(_to_shard(route.shard), now):
+            self.add_shard(route.shard)
         shard = self.find(route.shard.start_key)
         if shard is not None and shard.id == route.shard.shard_id:
             shard.learn_leader(route.leader_store_id, route.term)
 
-    def add_shard(self, message: kv_pb2.Shard) -> None:
-        start, end, epoch = message.start_key, message.end_key, message.epoch
+    def _evict_disputed(self, found: Shard, now: float) -> bool:
+        """Evicts the shards that have kept a lookup's result out for too long, as happens after a restore."""
+        overlapping = self._find_overlapping(found.start, found.end)
+        is_due = False
+        for old in self._shards[overlapping]:
+            if _describe(old) == _describe(found):
+                old.disputed_at = None
+            elif old.disputed_at is None:
+                old.disputed_at = now
+            else:
+                is_due |= now - old.disputed_at >= limits.ROUTE_DISPUTE
+        if is_due:
+            del self._shards[overlapping], self._starts[overlapping]
+        return is_due
+
+    def _find_overlapping(self, start: bytes, end: bytes) -> slice:
         first = bisect_left(self._starts, self.find_start(start))
-        last = bisect_left(self._starts, end) if end else len(self._starts)
-        replaced = self._shards[first:last]
+        return slice(first, bisect_left(self._starts, end) if end else len(self._starts))
+
+    def add_shard(self, message: kv_pb2.Shard) -> None:
+        start, epoch = message.start_key, message.epoch
+        overlapping = self._find_overlapping(start, message.end_key)
+        replaced = self._shards[overlapping]
         # A split or merge increases the version of every shard involved.
         for old in replaced:
             is_same = old.id == message.shard_id and old.version == epoch.version
             if (old.conf_ver >= epoch.conf_ver) if is_same else (old.version >= epoch.version):
                 return
-        voters = tuple(one.store_id for one in message.replicas if one.role != kv_pb2.REPLICA_ROLE_LEARNER)
-        shard = Shard(message.shard_id, start, end, epoch.version, epoch.conf_ver, voters)
+        shard = _to_shard(message)
         if replaced:
             # After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
             parent = next((old for old in replaced if old.id == shard.id), replaced[0])
             shard.learn_leader(parent.leader, parent.term if parent.id == shard.id else 0)
         shard.last_use = self._clock = self._clock + 1
-        self._shards[first:last] = [shard]
-        self._starts[first:last] = [start]
+        self._shards[overlapping] = [shard]
+        self._starts[overlapping] = [start]
 
     def shrink(self) -> None:
         """Evicts the least recently used shards of a full cache. The Session finds their writes by key."""

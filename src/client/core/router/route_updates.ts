@@ -1,4 +1,5 @@
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
+import type { ShardRoute } from '../../../gen/skerry/v1/meta.js';
 import { redirectsMax } from '../../limits.js';
 import type { Operation } from './operation.js';
 import { retryTable, type FailureKind } from './retry_table.js';
@@ -28,6 +29,21 @@ export function learnRoutes(
     writes.unassign([cache.forget(shard.shardId)]);
   } else if (retryTable[kind].action === 'refresh') {
     cache.invalidateLeader(shard.shardId, operation.storeId);
+  }
+}
+
+/** Replaces the cached routes that the results of a lookup keep contradicting. */
+export function settleDisputes(
+  cache: ShardCache,
+  writes: SessionWrites,
+  routes: readonly ShardRoute[],
+  nowMs: number,
+): void {
+  for (const route of routes) {
+    const evicted = route.shard === undefined ? [] : cache.evictDisputed(route.shard, nowMs);
+    if (evicted.length === 0) continue;
+    cache.applyRoute(route);
+    writes.unassign(evicted);
   }
 }
 

@@ -23,7 +23,7 @@ import {
 } from './operation_errors.js';
 import { idempotentPolicy, type OperationPolicy } from './operation_policy.js';
 import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
-import { learnRoutes, canRetryImmediately, namesUnknownLeader } from './route_updates.js';
+import { learnRoutes, canRetryImmediately, namesUnknownLeader, settleDisputes } from './route_updates.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
 import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
@@ -421,6 +421,7 @@ export class Router implements SuspendingRouter {
    */
   lookUpDone(routes: readonly ShardRoute[], problem = 'the placement service knows no shard for the key yet'): void {
     this.applyRoutes(routes);
+    settleDisputes(this.cache, this.#writes, routes, this.#runtime.nowMs());
     for (const operation of this.#routeLookups.finishLookup()) {
       if (operation.state !== 'routing') continue;
       const hasMoreRoutes = operation.moreKeys.every((key) => this.cache.find(key) !== null);

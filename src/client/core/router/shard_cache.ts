@@ -1,12 +1,13 @@
 import { assert } from '../../../base/assert.js';
 import { isBelow, rangesOverlap } from '../../../model/encoded_key.js';
 import { ReplicaRole, type Shard, type ShardRoute } from '../../../gen/skerry/v1/meta.js';
+import { routeDisputeMs } from '../../limits.js';
 
 /**
  * The route cache: a keyspace's shards as sorted, disjoint ranges of encoded keys, with their leaders.
  * Updates come from lookups, pushed changes and error responses in any order, so an older epoch or term never
- * replaces a newer one. A key in a gap between the ranges needs a lookup. In a large keyspace, the cache has
- * only the routes that the client has used recently.
+ * replaces a newer one, unless lookups keep contradicting it. A key in a gap between the ranges needs a
+ * lookup. In a large keyspace, the cache has only the routes that the client has used recently.
  */
 export interface CachedReplica {
   readonly storeId: number;
@@ -47,6 +48,8 @@ export class ShardCache {
   #prefixes: number[] = [];
   #uses = 0;
   readonly #byId = new Map<number, CachedShard>();
+  /** When a lookup first contradicted a cached shard. */
+  readonly #disputedAtMs = new WeakMap<CachedShard, number>();
 
   constructor(keyspaceId: number) {
     this.#keyspaceId = keyspaceId;
@@ -141,6 +144,24 @@ export class ShardCache {
     if (known !== undefined && !sameRange(known, fresh)) displaced.push(known);
     this.#replace(known, displaced, fresh);
     return displaced;
+  }
+
+  /**
+   * Takes the result of a lookup that has been applied, and evicts and returns the shards that have kept it
+   * out for too long. The cluster was then restored, and will never reach their epochs.
+   */
+  evictDisputed(shard: Shard, nowMs: number): CachedShard[] {
+    const known = this.#byId.get(shard.shardId);
+    if (known !== undefined && isSameShard(known, toCachedShard(shard, known, known, 0))) {
+      this.#disputedAtMs.delete(known);
+      return [];
+    }
+    const { from, to } = this.#overlapping(shard.startKey, shard.endKey);
+    const rivals = [...new Set(this.#shards.slice(from, to).concat(known ?? []))];
+    for (const rival of rivals) if (!this.#disputedAtMs.has(rival)) this.#disputedAtMs.set(rival, nowMs);
+    if (rivals.every((rival) => nowMs - (this.#disputedAtMs.get(rival) ?? nowMs) < routeDisputeMs)) return [];
+    for (const rival of rivals) this.#take(rival);
+    return rivals;
   }
 
   /** The indexes [from, to) of the shards that overlap a range. */
@@ -259,6 +280,11 @@ function isNewer(version: number, confVer: number, than: CachedShard): boolean {
 
 function sameRange(a: CachedShard, b: CachedShard): boolean {
   return a.startKey.equals(b.startKey) && a.endKey.equals(b.endKey);
+}
+
+function isSameShard(a: CachedShard, b: CachedShard): boolean {
+  const listStores = ({ replicas }: CachedShard): string => replicas.map(({ storeId }) => storeId).join();
+  return a.version === b.version && a.confVer === b.confVer && sameRange(a, b) && listStores(a) === listStores(b);
 }
 
 function toCachedShard(

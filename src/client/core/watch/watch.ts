@@ -203,7 +203,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
       const startKey = this.core.encodedKey(key);
       const span = { startKey, endKey: keyAfter(startKey) };
       // Treat the key as if an entry had already been reported, so that a missing key produces an event too.
-      this.divide(new WatchPart(this, span, key, new Map([[toMapKey(key), subject.sinceRevision ?? 0]])));
+      this.divide(new WatchPart(this, span, key, new Map([[toMapKey(key), 0]]), subject.sinceRevision ?? 0));
     }
   }
 

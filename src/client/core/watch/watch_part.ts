@@ -76,8 +76,10 @@ export class WatchPart {
   #span: KeySpan;
   /** The user key if this part watches a single key, or else null. */
   readonly #key: Buffer | null;
-  /** The last reported revision of each user key. */
+  /** The last revision that the part has seen of each user key. */
   readonly #known: Map<string, number>;
+  /** The consumer already has the changes up to this revision. */
+  readonly #sinceRevision: number;
   /** The number of initial states still to deliver: its own, and those of the parts that it absorbed. */
   #initialStatesDue = 1;
   /** True once the watch has ended or another part has absorbed this one. It then reports nothing more. */
@@ -86,7 +88,8 @@ export class WatchPart {
   /** When this part was last known to be up to date. */
   #reachedMs: number;
 
-  constructor(host: PartHost, span: KeySpan, key: Buffer | null, known: Map<string, number>) {
+  constructor(host: PartHost, span: KeySpan, key: Buffer | null, known: Map<string, number>, sinceRevision = 0) {
+    this.#sinceRevision = sinceRevision;
     this.#host = host;
     this.#span = span;
     this.#key = key;
@@ -212,7 +215,7 @@ export class WatchPart {
       }
       since = await feed.follow(({ changes }) => {
         try {
-          this.#host.deliver(this.#findChanges(changes), feed);
+          this.#host.deliver(this.#findChanges(changes, 'events'), feed);
         } catch (error) {
           this.#host.fail(error);
         }
@@ -236,10 +239,10 @@ export class WatchPart {
     for await (const rows of this.#pages()) {
       if (feed.isClosed) return null;
       for (const { key } of rows) unseen.delete(toMapKey(key));
-      const changes = this.#findChanges(rows);
+      const changes = this.#findChanges(rows, 'page');
       for (let result = feed.shift(); result !== null; result = feed.shift()) {
         for (const { key } of result.changes) unseen.delete(toMapKey(key));
-        changes.push(...this.#findChanges(result.changes));
+        changes.push(...this.#findChanges(result.changes, 'events'));
         if (result.sinceRevision > 0) rescanFrom = result.sinceRevision;
         feed.recordConsumed();
       }
@@ -250,7 +253,7 @@ export class WatchPart {
     const deleted: KeyChange[] = [];
     for (const name of unseen) {
       // The exact revision of the deletion is unknown, but it is higher than that of the entry's last write.
-      const revision = Math.max(since, (this.#known.get(name) ?? 0) + 1);
+      const revision = Math.max(since, this.#sinceRevision + 1, (this.#known.get(name) ?? 0) + 1);
       this.#known.delete(name);
       deleted.push({ type: 'delete', key: Buffer.from(name, 'latin1'), revision });
     }
@@ -296,28 +299,33 @@ export class WatchPart {
    */
   async #withValues(headers: readonly KeyRow[]): Promise<readonly KeyRow[]> {
     const { core, signal } = this.#host;
-    const isNewer = ({ key, row }: KeyRow): boolean => readRevision(row) > (this.#known.get(toMapKey(key)) ?? 0);
-    const changed = headers.filter(isNewer);
+    const isChanged = ({ key, row }: KeyRow): boolean => readRevision(row) !== this.#known.get(toMapKey(key));
+    const changed = headers.filter(isChanged);
     if (changed.length === 0) return headers;
     const deadlineMs = core.runtime.nowMs() + core.timeoutMs;
     const context = { core, consistency: consistencyLinearizable, deadlineMs, signal, lane: 'queued' } as const;
     const items = changed.map(({ key }) => toBatchItem(core, key, key));
-    return [...headers.filter((head) => !isNewer(head)), ...(await batchGet(context, items))];
+    return [...headers.filter((head) => !isChanged(head)), ...(await batchGet(context, items))];
   }
 
-  /** Returns the changes that have not been reported yet, and records them as reported. */
-  #findChanges(rows: readonly KeyRow[]): KeyChange[] {
+  /**
+   * Returns the changes that have not been reported yet, and records them as reported. A page is read after
+   * all that was reported, so an older revision in it means that a restore or a recovery has lost a write.
+   */
+  #findChanges(rows: readonly KeyRow[], source: 'page' | 'events'): KeyChange[] {
     const changed: KeyChange[] = [];
     for (const { key, row } of rows) {
       const name = toMapKey(key);
       const known = this.#known.get(name);
       const revision = readRevision(row);
-      if (known !== undefined && revision <= known) continue;
+      const isOlder = known !== undefined && revision < known;
+      if (revision === known || (isOlder && source === 'events')) continue;
+      const isNews = isOlder || revision > this.#sinceRevision;
       const cause = readTombstoneCause(row);
       if (cause === null) {
         this.#known.set(name, revision);
-        changed.push({ type: 'set', key, ...decodeRow(row) });
-      } else if (this.#known.delete(name)) changed.push({ type: cause, key, revision });
+        if (isNews) changed.push({ type: 'set', key, ...decodeRow(row) });
+      } else if (isNews && this.#known.delete(name)) changed.push({ type: cause, key, revision });
     }
     return changed;
   }
