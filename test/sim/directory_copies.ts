@@ -87,7 +87,7 @@ export class DirectoryCopies {
 
   restore(): boolean {
     const members = this.#cluster.placementMachines().filter(({ member }) => {
-      // A sole voter needs no peer to lead, so nothing stops its copy.
+      // A sole voter needs no peer to lead, so its copy runs until a store reaches it.
       return this.#mayRestoreMembers && (member?.groupStatus().confState.voters.length ?? 0) >= 3;
     });
     const original = this.#choose([...this.#cluster.stores, ...members]);
