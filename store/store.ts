@@ -21,6 +21,7 @@ import { SessionSweeper } from './shard/session_sweeper.js';
 import { CommandExecutor } from './placement/command_executor.js';
 import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
+import { RestoredReplicas } from './history/restored_replicas.js';
 import { LogRetention } from './history/log_retention.js';
 import { KvService } from './kv/kv_service.js';
 import type { WriteOutcome } from './shard/write_outcome.js';
@@ -72,6 +73,7 @@ export class Store {
   readonly #merges: MergeDriver;
   readonly expiry: ExpirySweeper;
   readonly logRetention: LogRetention;
+  readonly #restored: RestoredReplicas;
   readonly lockSweeper: LockSweeper;
   readonly diskWatch: DiskWatch;
   readonly activity: ActivityReports;
@@ -87,6 +89,7 @@ export class Store {
     await store.replicas.contradictions.load();
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
+    await store.#restored.load();
     await store.logRetention.load();
     const isNew = store.replicas.machines().next().done === true;
     await store.access.load(isNew || (parts.lostRows ?? null) !== null);
@@ -144,7 +147,8 @@ export class Store {
     const audit = new AuditRecords({ runtime, logger, access, recorded: () => this.session.auditRecorded() });
     const changeLogs = (): ReturnType<LogRetention['listLogs']> => this.logRetention.listLogs();
     this.activity = new ActivityReports({ ...parts, meter, roundTrips, changeLogs });
-    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, ...locks, forward, fatal });
+    const restored = (this.#restored = new RestoredReplicas({ ...parts, replicas, execute, forward, fatal }));
+    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, restored, ...locks, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.#links = new LinkMonitor({ ...parts, otherStoreIds: () => this.addresses.otherStoreIds() });
@@ -193,6 +197,7 @@ export class Store {
     this.session.start();
     this.expiry.start();
     this.logRetention.start();
+    this.#restored.start();
     const { runtime } = this.#parts;
     this.#scanRevisions();
     const sessionSweeper = new SessionSweeper({ ...this.#parts, replicas: this.replicas });
@@ -266,9 +271,11 @@ export class Store {
     // The sweeper's proposals complete when the host closes.
     const swept = this.expiry.stop();
     const trimmed = this.logRetention.stop();
+    const saved = this.#restored.stop();
     await this.multi.close();
     await swept;
     await trimmed;
+    await saved;
     await this.kv.readSnapshots.stop();
     await prepared;
     await this.checksums.stop();

@@ -3,7 +3,6 @@ import {
   type MirrorPeer,
   type MirrorRecord,
   MirrorRole,
-  type ShardMirror,
 } from '../gen/skerry/v1/mirror.js';
 
 /** What stores and mirrors must agree on about the state in mirror.proto. */
@@ -37,15 +36,6 @@ export function isWritableRole(role: MirrorRole): boolean {
 /** Whether a keyspace with this record follows a source. */
 export function isStandby(record: MirrorRecord | undefined): boolean {
   return record?.role === MirrorRole.COPYING || record?.role === MirrorRole.STANDBY;
-}
-
-/**
- * Whether a store has accepted a restore since a shard stored its record. The shard may then lack writes that
- * the cursor in another shard covers. A restore that a wrong clock has dated in the future counts only from
- * that time on, because no reset could clear it earlier.
- */
-export function predatesRestore({ recordedAtMs }: ShardMirror, restoredAtMs: number, nowMs: number): boolean {
-  return recordedAtMs < restoredAtMs && restoredAtMs <= nowMs;
 }
 
 export function describePeer(peer: MirrorPeer | undefined): string {

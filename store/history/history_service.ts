@@ -1,9 +1,11 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { findVersionLack, historyVersion, mirrorVersion } from '../../src/model/cluster_version.js';
+import { findVersionLack, historyVersion, mirrorVersion, timelineVersion } from '../../src/model/cluster_version.js';
 import { classifyRoleChange, compareClaims, compareRecords } from '../../src/model/mirror_state.js';
-import type { MirrorCommand } from '../../src/gen/skerry/v1/mirror.js';
+import type { MirrorCommand, ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
+import { randomInt } from '../../src/base/runtime.js';
+import { clipTimelines, cursorExpiredReason, describeNewTimeline, timelineIdEnd } from '../../src/model/timeline.js';
 import { inMicrotask } from '../../src/base/microtask.js';
 import {
   failedPrecondition,
@@ -14,7 +16,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
-import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges } from '../../src/gen/skerry/v1/history.js';
+import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges, type ShardPosition } from '../../src/gen/skerry/v1/history.js';
 import type { ProposalOutcome } from '../../src/consensus/host/host.js';
 import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
@@ -29,12 +31,12 @@ import { checkSpan } from '../kv/kv_checks.js';
 import type { ShardRead } from '../kv/fetch_queue.js';
 import type { ShardOperation } from '../kv/shard_operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
-import { findLatestTimeMs } from '../kv/time_checks.js';
 import { droppedError, epochError, leaderError, unreadableError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
-import { checkRecordAfterRestore, reportRestore } from '../mirror/shard_mirror.js';
+import { checkPublishedRecord, markNewTimeline, reportDamage } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ChangeListener } from '../shard/applied_changes.js';
+import { needsTimeline, readPosition } from '../shard/apply_timeline.js';
 import { getEpoch } from '../shard/descriptor.js';
 import { proposeAdmin, proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -44,6 +46,8 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 import { changePageBytesMax, changeWaitMsMax, holdIdLengthMax, holdsMax } from './limits.js';
 import { positionHeadBytes } from './log_rows.js';
 import { type ChangePage, readChanges } from './read_changes.js';
+import type { RestoredReplicas } from './restored_replicas.js';
+import { comparePositions, findLastStart } from './shard_timelines.js';
 import { findRecoveryBound, listStreams, resolvedRevision } from './shard_history.js';
 import { pendingWrites } from '../transactions/visibility.js';
 
@@ -58,7 +62,8 @@ export interface HistoryRequest extends KeySpan {
   readonly version: number;
 }
 
-export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion' | 'lineage'> {
+export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'lineage'> {
+  readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly access: StoreAccess;
@@ -86,7 +91,7 @@ class ChangeWaiters implements ChangeListener {
 
 /**
  * Serves the history operations of the shards that this store leads: closing revisions, changing the
- * retention, the holds and the mirroring state, and reading the change log.
+ * retention, the holds, the timeline and the mirroring state, and reading the change log.
  *
  * A feed is a sequence of long polls that read from the log. The store keeps nothing for a consumer between
  * two requests, so a slow one costs no memory. A poll does not involve Raft and lets its shard hibernate.
@@ -99,6 +104,8 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
   changesSent = 0;
   readonly #options: HistoryServiceOptions;
   readonly #waiters = new Map<number, { readonly machine: ShardStateMachine; readonly waiters: ChangeWaiters }>();
+  /** The replicas that have proposed a timeline while the clock was not verified. */
+  readonly #unverifiedStarts = new WeakSet<ShardStateMachine>();
 
   constructor(options: HistoryServiceOptions) {
     this.#options = options;
@@ -124,20 +131,21 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
         return keyspacePermissions.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
       case 'setRetention':
       case 'mirror':
+      case 'startTimeline':
         return keyspacePermissions.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
     }
   }
 
   validate(op: HistoryRequest, machine: ShardStateMachine, permissions: Permissions | null): TypedError | null {
-    const { shard, state } = machine;
-    const { clock, lineage } = this.#options;
+    const { shard } = machine;
     const record = op.request.$case === 'mirror' ? op.request.value.record : undefined;
     return (
       checkHistoryVersion(this.#options) ??
       checkSpan(op) ??
       (inRange(op.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, op.startKey)) ??
       this.#checkArguments(op.request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin) ??
-      checkRecordAfterRestore(state.mirror, record, lineage.lastRestoreAtMs, findLatestTimeMs(clock, machine))
+      this.#checkRestore(op, machine) ??
+      checkPublishedRecord(this.#readMirror(machine), record)
     );
   }
 
@@ -166,6 +174,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     else if (request.$case === 'close') this.#close(call, op, request.value);
     else if (request.$case === 'read') this.#poll(call, op, request.value);
     else if (request.$case === 'mirror') this.#mirror(call, op, request.value);
+    else if (request.$case === 'startTimeline') this.#startTimeline(call, op, request.value);
     else this.#configure(call, op, request);
   }
 
@@ -200,8 +209,42 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
         return checkHoldId(request.value);
       case 'mirror':
         return checkMirrorCommand(request.value, this.#options);
+      case 'startTimeline':
+        return this.#hasTimelines() ? null : serverIsBusy('cluster_version', busyRetryAfterMs);
       case 'status':
         return null;
+    }
+  }
+
+  #hasTimelines(): boolean {
+    return this.#options.clusterVersion.current.active >= timelineVersion;
+  }
+
+  /** A restored replica serves nothing of its history until it is on a new timeline (INV-74). */
+  #checkRestore({ request }: HistoryRequest, machine: ShardStateMachine): TypedError | null {
+    const mustWait = request.$case !== 'startTimeline' && this.#hasTimelines();
+    return mustWait && this.#options.restored.awaitsTimeline(machine) ? serverIsBusy('restore', busyRetryAfterMs) : null;
+  }
+
+  /** Below cluster version 9, only this store knows that its replica has gone back. */
+  #readMirror(machine: ShardStateMachine): ShardMirror | null {
+    const { mirror } = machine.state;
+    return mirror !== null && this.#options.restored.awaitsTimeline(machine) ? markNewTimeline(mirror) : mirror;
+  }
+
+  #startTimeline(call: KvCall, op: HistoryRequest, position: ShardPosition): void {
+    const { machine, group } = call;
+    const { clock, runtime } = this.#options;
+    const restored = { keyspaceId: machine.shard.keyspaceId, startKey: op.startKey, endKey: op.endKey, position };
+    // A timeline that started before the position would be asked for again.
+    const isEarly = comparePositions(readPosition(machine), position) < 0;
+    if (!needsTimeline(machine, restored)) this.#respond(call, op);
+    else if (isEarly || (!clock.isVerified && this.#unverifiedStarts.has(machine))) {
+      call.fail(serverIsBusy(isEarly ? 'restore' : 'clock_unverified', busyRetryAfterMs));
+    } else {
+      if (!clock.isVerified) this.#unverifiedStarts.add(machine);
+      const value = { id: randomInt(runtime, 1, timelineIdEnd), restored };
+      proposeAdmin(group, { $case: 'timeline', value }, whenApplied(call, () => this.#respond(call, op)));
     }
   }
 
@@ -282,7 +325,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     const isReady = (): boolean =>
       call.isDone ||
       !group.isLeader() ||
-      (this.#checkShard(call, op) ?? checkLog(machine, read.after)) !== null ||
+      (this.#checkShard(call, op) ?? checkLog(machine, op, read)) !== null ||
       resolvedRevision(machine, range) > read.after;
     const respond = (): void => {
       if (group.isLeader()) batcher.run({ call, engineKeys: [], finish: () => this.#readPage(call, op, read) });
@@ -340,7 +383,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     const { machine } = call;
     const { replicas, access } = this.#options;
     const { after } = read;
-    const check = (): TypedError | null => this.#checkShard(call, op) ?? checkLog(machine, after);
+    const check = (): TypedError | null => this.#checkShard(call, op) ?? checkLog(machine, op, read);
     const { state } = machine;
     const range = machine.shardKeys.scanRange(op);
     const upTo = Math.min(resolvedRevision(machine, range), read.upTo ?? Infinity);
@@ -387,23 +430,26 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     }
     const { machine } = call;
     const { history } = machine.state;
+    const isRead = op.request.$case === 'read';
+    const timelines = clipTimelines(machine.state.timelines, op);
+    const startedAt = findLastStart(timelines);
     const result: HistoryResult = {
       shardId: machine.shardId,
       endKey: machine.shard.endKey,
       revision: machine.revision,
       timeMs: machine.nextTimeMs(),
-      logFrom: history?.logFrom,
+      logFrom: history === null ? undefined : Math.max(history.logFrom, startedAt),
       retainMs: history?.retainMs ?? 0,
       holds: history?.holds.length ?? 0,
-      mirror: op.request.$case === 'read' ? undefined : (machine.state.mirror ?? undefined),
+      mirror: isRead ? undefined : (reportDamage(this.#readMirror(machine)) ?? undefined),
+      hasTimelines: this.#hasTimelines(),
+      timelines: isRead ? [] : timelines,
       ...page,
     };
     if (op.request.$case === 'status' || op.request.$case === 'mirror') {
       result.restoredAtMs = this.#options.lineage.lastRestoreAtMs;
-      const nowMs = findLatestTimeMs(this.#options.clock, machine);
-      result.mirror = reportRestore(machine.state.mirror, result.restoredAtMs, nowMs) ?? undefined;
-      result.recoveredUpTo =
-        history === null ? 0 : findRecoveryBound(history, getEpoch(machine.shard), result.mirror?.record);
+      const bound = history === null ? 0 : findRecoveryBound(history, getEpoch(machine.shard), result.mirror?.record);
+      result.recoveredUpTo = Math.max(bound, startedAt);
     }
     call.complete(ResultKind.history, encodeGenerated(HistoryResult, result));
   }
@@ -434,10 +480,15 @@ function checkHoldId(id: string): TypedError | null {
   return invalidArgument('id', 'OUT_OF_RANGE', `the id of a hold must have 1 to ${holdIdLengthMax} characters`);
 }
 
-/** Returns the error if the shard's log does not have every change above a revision. */
-function checkLog(machine: ShardStateMachine, after: number): TypedError | null {
+/** Returns the error if the shard's log does not continue what a reader has received. */
+function checkLog(machine: ShardStateMachine, span: KeySpan, { after, timelines: known }: ReadChanges): TypedError | null {
   const { shardId } = machine;
   const { history } = machine.state;
+  const timelines = clipTimelines(machine.state.timelines, span);
+  const isUnknown = known !== undefined && timelines.some(({ id }) => !known.ids.includes(id));
+  // A bare revision, and a client of an earlier release, can be judged only by the revision.
+  if (isUnknown || after < findLastStart(timelines))
+    return failedPrecondition(cursorExpiredReason, describeNewTimeline(`shard ${shardId}`));
   if (history === null) {
     const remedy = 'turn it on with `skerry keyspace history set NAME --retain 24h`';
     return failedPrecondition('HISTORY_OFF', `shard ${shardId} keeps no history of its changes: ${remedy}`);
@@ -448,7 +499,7 @@ function checkLog(machine: ShardStateMachine, after: number): TypedError | null 
   }
   const problem = `the changes after ${formatRevisionTime(after)} are no longer available`;
   const window = `the history of shard ${shardId} begins at ${formatRevisionTime(history.logFrom)}`;
-  return failedPrecondition('CURSOR_EXPIRED', `${problem}; ${window}: start again from a snapshot`);
+  return failedPrecondition(cursorExpiredReason, `${problem}; ${window}: start again from a snapshot`);
 }
 
 function formatRevisionTime(revision: number): string {

@@ -11,6 +11,15 @@ export const holdIdLengthMax = 128;
  * oldest changes are dropped.
  */
 export const inheritedStreamsMax = 4_096;
+/**
+ * Maximum timelines of one shard, which gets several only from merges. Above this, a merge forgets some, and
+ * the cursors for their keys expire.
+ */
+export const timelineSpansMax: number = inheritedStreamsMax;
+/** How often a restored store asks for the timelines that its replicas still need, in milliseconds. */
+export const timelineCheckMs = 100;
+/** Such requests that a store has in flight, so that 10,000 shards do not wake at once. */
+export const timelineRequestsMax = 256;
 /** Maximum samples of a shard's revision over time. If a merge exceeds it, every second one is dropped. */
 export const revisionMarksMax = 64;
 /** How often leaders check their retention and the store deletes dropped changes, in milliseconds. */

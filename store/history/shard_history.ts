@@ -127,7 +127,8 @@ export function restartLog(history: ShardHistory, revision: number): ShardHistor
 }
 
 /**
- * Returns a revision up to which an unsafe recovery may have lost changes, or 0. It can be too high.
+ * Returns a revision up to which an unsafe recovery below cluster version 9 may have lost changes, or 0. It
+ * can be too high.
  *
  * A recovery adds a large increment to `confVer`, and restarts the log at `ownAfter`. Retention never changes
  * `ownAfter`, so it remains a bound for the recovery.

@@ -15,6 +15,7 @@ import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
 import { HistoryService } from '../history/history_service.js';
 import { ReadSnapshots } from '../history/read_snapshots.js';
+import type { RestoredReplicas } from '../history/restored_replicas.js';
 import { busyRetryAfterMs } from '../limits.js';
 import { LoadMeter } from '../load_meter.js';
 import { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
@@ -43,6 +44,7 @@ export interface KvServiceOptions extends Pick<
 > {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
+  readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly access: StoreAccess;
   readonly meter: RequestMeter;
   readonly audit: AuditRecords;

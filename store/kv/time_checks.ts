@@ -26,11 +26,6 @@ export function checkTime(clock: ClusterClock, machine: ShardStateMachine, write
   return null;
 }
 
-/** A restore is compared with this time. A restored shard's time is behind until the clock is verified. */
-export function findLatestTimeMs(clock: ClusterClock, machine: ShardStateMachine): number {
-  return Math.max(clock.nowMs(), machine.nextTimeMs());
-}
-
 function clockUnverified(): TypedError {
   const problem = 'the store cannot write an entry with an expiry until a majority of the stores agrees on the time';
   return { ...serverIsBusy('clock_unverified', clockCheckMs), message: `${problem}; see \`skerry cluster health\`` };

@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import { mirrorLineageVersion, mirrorVersion } from '../../src/model/cluster_version.js';
+import { mirrorLineageVersion, mirrorVersion, timelineVersion } from '../../src/model/cluster_version.js';
 import {
   compareClaims,
   compareRecords,
@@ -8,7 +8,6 @@ import {
   isStandby,
   isWritable,
   locatePeer,
-  predatesRestore,
   readOnlyReason,
 } from '../../src/model/mirror_state.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
@@ -55,13 +54,18 @@ export function recordProgress(
 
 /** Earlier releases drop the fields that they do not know, and all replicas must store the same row. */
 function limitToVersion(record: MirrorRecord | undefined, clusterVersion: number): MirrorRecord | undefined {
-  if (record === undefined || clusterVersion >= mirrorLineageVersion) return record;
+  if (record === undefined || clusterVersion >= timelineVersion) return record;
+  if (clusterVersion >= mirrorLineageVersion)
+    return { ...record, lineage: record.lineage && { ...record.lineage, timeline: undefined } };
   return { ...record, lineage: undefined, peer: record.peer && { ...record.peer, placement: '' } };
 }
 
 function storeRecord(mirror: ShardMirror, record: MirrorRecord | undefined, timeMs: number): ShardMirror {
   const isNewer = compareClaims(record?.claim, mirror.claim) === 0 && compareRecords(record, mirror.record) > 0;
-  return isNewer ? { ...mirror, record, recordedAtMs: timeMs } : mirror;
+  if (!isNewer) return mirror;
+  // A transaction from before the new timeline may store its record after it.
+  const predatesTimeline = hidesLoss(record) ? mirror.predatesTimeline : undefined;
+  return { ...mirror, record, recordedAtMs: timeMs, predatesTimeline };
 }
 
 /** A merged shard is damaged if either part was, or if a part was recreated and so has no record. */
@@ -77,7 +81,8 @@ function keepNewer(target: ShardMirror | null, source: ShardMirror | null): Shar
   if (target === null || source === null) return target ?? source;
   const { claim, claimedAtMs } = compareClaims(source.claim, target.claim) > 0 ? source : target;
   const { record, recordedAtMs } = compareRecords(source.record, target.record) > 0 ? source : target;
-  return { claim, claimedAtMs, record, recordedAtMs };
+  const predatesTimeline = target.predatesTimeline ?? source.predatesTimeline;
+  return { claim, claimedAtMs, record, recordedAtMs, predatesTimeline };
 }
 
 /** Returns the state of a shard that may have lost the end of its log in an unsafe recovery. */
@@ -88,13 +93,17 @@ export function markDamaged(mirror: ShardMirror | null): ShardMirror | null {
   return { ...mirror, claim, record: { ...mirror.record, isDamaged: true } };
 }
 
+/** Returns the state of a shard that has gone back. It may lack writes that another shard's cursor covers. */
+export function markNewTimeline(mirror: ShardMirror | null): ShardMirror | null {
+  return mirror && { ...mirror, predatesTimeline: true };
+}
+
 /**
- * Returns the state that a leader reports. Commands of release 0.3.0 know nothing of restores, but they stop
- * at a damaged record. A copy without a cursor starts over, so it has nothing to lose.
+ * Returns the state that a leader reports. Commands of earlier releases know no timelines, but they stop at
+ * a damaged record. A copy without a cursor starts over, so it has nothing to lose.
  */
-export function reportRestore(mirror: ShardMirror | null, restoredAtMs: number, nowMs: number): ShardMirror | null {
-  if (mirror?.record === undefined || !claimsWrites(mirror.record)) return mirror;
-  if (!predatesRestore(mirror, restoredAtMs, nowMs)) return mirror;
+export function reportDamage(mirror: ShardMirror | null): ShardMirror | null {
+  if (mirror?.record === undefined || mirror.predatesTimeline !== true || !claimsWrites(mirror.record)) return mirror;
   return { ...mirror, record: { ...mirror.record, isDamaged: true } };
 }
 
@@ -102,16 +111,14 @@ export function reportRestore(mirror: ShardMirror | null, restoredAtMs: number, 
  * Returns the error if a published record would hide that a shard went back. The records of a reset, of a
  * new copy and of a promotion always pass.
  */
-export function checkRecordAfterRestore(
-  mirror: ShardMirror | null,
-  record: MirrorRecord | undefined,
-  restoredAtMs: number,
-  nowMs: number,
-): TypedError | null {
-  if (record === undefined || !claimsWrites(record) || record.isDamaged) return null;
-  if (mirror === null || !predatesRestore(mirror, restoredAtMs, nowMs)) return null;
+export function checkPublishedRecord(mirror: ShardMirror | null, record: MirrorRecord | undefined): TypedError | null {
+  if (mirror?.predatesTimeline !== true || !hidesLoss(record)) return null;
   const message = 'the standby may have lost entries in a restore: run `skerry mirror reset`';
   return failedPrecondition('STANDBY_DAMAGED', message);
+}
+
+function hidesLoss(record: MirrorRecord | undefined): boolean {
+  return record !== undefined && claimsWrites(record) && !record.isDamaged;
 }
 
 /** Whether a record says that its standby has the writes of the source up to a cursor. */

@@ -1,5 +1,7 @@
-import { sleep } from '../../src/base/runtime.js';
+import { randomInt, sleep } from '../../src/base/runtime.js';
 import { type TypedError, failedPrecondition, shardNotFound } from '../../src/model/wire_errors.js';
+import { timelineVersion } from '../../src/model/cluster_version.js';
+import { timelineIdEnd } from '../../src/model/timeline.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { replicaKey, sessionKey } from '../../src/storage/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
@@ -9,6 +11,7 @@ import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ConfChangeType, decodeConfChange } from '../../src/raft/confchange/conf_change.js';
 import { EntryType } from '../../src/raft/message.js';
 import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
+import { startTimeline } from '../shard/apply_timeline.js';
 import { getEpoch } from '../shard/descriptor.js';
 import { forceApplyMs, pollMs, suffixBytesMax, surveyPartMax } from '../limits.js';
 import { encodeReplicaRecord, encodeSessionRecord } from '../shard/replica_records.js';
@@ -170,7 +173,7 @@ export class ReplicaRecovery {
   }
 
   async #forceSoleVoter(machine: ShardStateMachine, index: number, term: number, epoch: Epoch): Promise<void> {
-    const { replicas, multi, logger } = this.#options;
+    const { replicas, multi, logger, runtime } = this.#options;
     const { shardId, replicaId } = machine;
     const soleVoter = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
     // The list of merged shards is kept. The earlier steps have checked that no merge is in progress.
@@ -183,13 +186,17 @@ export class ReplicaRecovery {
     const batch = replicas.engine.newBatch();
     const record = { replicaId, state: ReplicaState.NORMAL, shard, appliedIndex: index, appliedTerm: term };
     batch.put(replicaKey(shardId), encodeReplicaRecord(record));
-    if (state.history !== null) {
+    const hasTimelines = replicas.time.clusterVersion.current.active >= timelineVersion;
+    if (hasTimelines || state.history !== null) {
       // The lost majority may have delivered changes that this replica lacks, so all cursors must expire.
       state.clock.advancePast(Math.max(state.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
-      state.setHistory(restartLog(state.history, state.clock.revision));
     }
     state.setMirror(markDamaged(state.mirror));
-    if (state.history !== null || state.mirror !== null) {
+    if (hasTimelines) {
+      const position = { version: epoch.version, term, index };
+      startTimeline({ shard, state }, { id: randomInt(runtime, 1, timelineIdEnd), position });
+    } else if (state.history !== null) state.setHistory(restartLog(state.history, state.clock.revision));
+    if (state.history !== null || state.mirror !== null || state.timelines.length > 0) {
       for (const [id, row] of state.rows()) batch.put(sessionKey(shardId, id), encodeSessionRecord(row));
     }
     await replicas.engine.write(batch);

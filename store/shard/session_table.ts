@@ -61,7 +61,7 @@ export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'expiredUpTo'>;
 /** A session's row without the fields that only other rows use, to save memory across many sessions. */
 interface Session extends Omit<
   SessionRecord,
-  keyof ClockRecord | keyof ForgottenIds | 'mayExpire' | 'history' | 'rollbacks'
+  keyof ClockRecord | keyof ForgottenIds | 'mayExpire' | 'history' | 'rollbacks' | 'timelines'
 > {
   reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
 }
@@ -323,6 +323,7 @@ function toRecord(session: Session): SessionRecord {
     mayExpire,
     droppedUpTo,
     history: undefined,
+    timelines: emptyRecord.timelines,
     rollbacks: emptyRecord.rollbacks,
     keyWatermarks: session.keyWatermarks,
   };

@@ -1,8 +1,11 @@
 import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
+import type { ShardHistory, TimelineSpan } from '../../src/gen/skerry/v1/history.js';
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
+import { clipTimelines } from '../../src/model/timeline.js';
+import { toEncodedKey } from '../../src/storage/keys.js';
+import { mergeTimelines, noTimelines } from '../history/shard_timelines.js';
 import { mergeMirrors } from '../mirror/shard_mirror.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
@@ -15,8 +18,10 @@ import { mergeClocks, ShardClock } from './shard_clock.js';
 
 /** Row id of the clock, forgotten session ids and other small state. No session has id 0. */
 export const headerRowId = 0;
-/** Row id of the history, which changes rarely. It is above every session id that a client can send. */
+/** Row id of the history and the timelines, which change rarely. It is above every session id of a client. */
 export const historyRowId = 2 ** 63;
+
+const noKey: Buffer = Buffer.alloc(0);
 
 /**
  * The replicated state that a shard keeps in memory: its clock, sessions, locks and history. Every replica
@@ -33,6 +38,7 @@ export class ShardState {
   #clock: ShardClock;
   #sessions: SessionTable;
   #history: ShardHistory | null;
+  #timelines: readonly TimelineSpan[];
   #mirror: ShardMirror | null;
   #mayExpire: boolean;
   /** The revision in the stored header. Every change to the clock raises the revision. */
@@ -51,6 +57,7 @@ export class ShardState {
     this.#mayExpire = header.mayExpire;
     this.#mirror = header.mirror ?? null;
     this.#history = sessions.get(historyRowId)?.history ?? null;
+    this.#timelines = sessions.get(historyRowId)?.timelines ?? noTimelines;
     sessions.delete(headerRowId);
     sessions.delete(historyRowId);
     this.#sessions = SessionTable.load(sessions, header, limits);
@@ -72,6 +79,17 @@ export class ShardState {
   setHistory(history: ShardHistory | null): void {
     this.#isHistoryChanged ||= history !== this.#history;
     this.#history = history;
+  }
+
+  /** The keys that have left the original timeline (../history/shard_timelines.ts). */
+  get timelines(): readonly TimelineSpan[] {
+    return this.#timelines;
+  }
+
+  setTimelines(timelines: readonly TimelineSpan[]): void {
+    if (timelines.length + this.#timelines.length === 0) return;
+    this.#isHistoryChanged = true;
+    this.#timelines = timelines;
   }
 
   /** The shard's part in mirroring, or null if it has none (../mirror/shard_mirror.ts). */
@@ -131,6 +149,9 @@ export class ShardState {
     const right = new ShardState([[headerRowId, this.#header()]], locks);
     right.#sessions = this.#sessions.copyFor(initialPosition.index);
     right.setHistory(history);
+    const splitKey = Buffer.from(toEncodedKey(engineKey));
+    right.setTimelines(clipTimelines(this.#timelines, { startKey: splitKey, endKey: noKey }));
+    this.setTimelines(clipTimelines(this.#timelines, { startKey: noKey, endKey: splitKey }));
     return { right, leftRows, boundaryRow };
   }
 
@@ -149,6 +170,7 @@ export class ShardState {
     const earlierRows = [...this.takeChanges(), ...this.rows()];
     const timeUs = Math.max(this.#clock.timeUs, source.#clock.timeUs);
     this.#history = mergeHistories(this.#progress(shardId), source.#progress(sourceId));
+    this.#timelines = mergeTimelines(this.#timelines, source.#timelines);
     this.#clock = new ShardClock(mergeClocks(this.#clock.toRecord(), source.#clock.toRecord()));
     assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
     this.#storedRevision = this.#clock.revision;
@@ -186,7 +208,8 @@ export class ShardState {
   }
 
   #historyRow(): SessionRecord | null {
-    return this.#history === null ? null : { ...emptyRecord, history: this.#history };
+    if (this.#history === null && this.#timelines.length === 0) return null;
+    return { ...emptyRecord, history: this.#history ?? undefined, timelines: [...this.#timelines] };
   }
 }
 

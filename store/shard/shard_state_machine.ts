@@ -4,7 +4,7 @@ import { cacheOf } from '../../src/storage/cached_engine.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
-import type { HistoryCommand } from '../../src/gen/skerry/v1/history.js';
+import type { HistoryCommand, TimelineCommand } from '../../src/gen/skerry/v1/history.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { MirrorCommand } from '../../src/gen/skerry/v1/mirror.js';
 import type {
@@ -27,6 +27,7 @@ import { applyMirrorCommand, isIncomplete } from '../mirror/shard_mirror.js';
 import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
+import { applyTimeline } from './apply_timeline.js';
 import { applyRepair, findRepair, isRepair } from './apply_repair.js';
 import { applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './row_changes.js';
@@ -419,7 +420,16 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         return this.#applyHistory(command.value, ctx);
       case 'mirror':
         return this.#applyMirror(command.value, ctx);
+      case 'timeline':
+        return this.#applyTimeline(command.value, ctx);
     }
+  }
+
+  #applyTimeline(command: TimelineCommand, ctx: ApplyContext): WriteOutcome {
+    if (this.isMerging) return { kind: 'refused', reason: 'merging' };
+    applyTimeline(this, command, ctx.stamp);
+    this.#host.historyChanged(this.shardId);
+    return { kind: 'changed', shard: this.#current };
   }
 
   #applyMirror(command: MirrorCommand, ctx: ApplyContext): WriteOutcome {

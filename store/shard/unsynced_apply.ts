@@ -17,6 +17,7 @@ function isSelfContained(adminCommand: Buffer): boolean {
     case 'expireSessions':
     case 'history':
     case 'mirror':
+    case 'timeline':
       return true;
     case 'split':
     case 'prepareMerge':

@@ -4,7 +4,7 @@ import { errorMessage } from '../../base/thrown.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { HistoryStatus } from '../../client/index.js';
-import { listArchives, listSegments, recordDrop } from './archive.js';
+import { type ArchiveId, type SegmentBounds, listArchives, listSegments, readSegment, recordDrop } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { isDropped } from './copy_keyspace.js';
@@ -36,8 +36,8 @@ interface ArchivedKeyspace {
 
 /**
  * A continuous backup. It creates a backup and then appends each keyspace's change log to the archive. After
- * a restart it continues where the archive ends. If the log no longer reaches back that far, it starts again
- * from a new backup.
+ * a restart it continues where the archive ends. If the log no longer reaches back that far, or is on
+ * another timeline, it starts again from a new backup.
  */
 export class Archiver {
   readonly #cluster: BackupCluster;
@@ -180,11 +180,23 @@ export class Archiver {
     try {
       if (!isRetained(await client.history.status({ timeoutMs: requestTimeoutMs }))) return null;
       const { clusterId, keyspaceId } = client;
-      const last = (await listSegments(this.#target, { clusterId, keyspaceId })).at(-1);
-      keyspace = { name, client, writer: last === undefined ? null : this.#createWriter(client, last.cut) };
+      const bounds = (await listSegments(this.#target, { clusterId, keyspaceId })).at(-1);
+      const last = bounds && (await this.#readEnd({ clusterId, keyspaceId }, bounds));
+      keyspace = { name, client, writer: last === undefined ? null : this.#createWriter(client, last) };
       return keyspace;
     } finally {
       if (keyspace === null) client.close();
+    }
+  }
+
+  /** The name of a segment lacks its timeline. If the file is unreadable, the archive needs a new backup. */
+  async #readEnd(id: ArchiveId, bounds: SegmentBounds): Promise<Cut | undefined> {
+    try {
+      return (await readSegment(this.#target, id, bounds))?.cut;
+    } catch (error) {
+      if (!(error instanceof BackupError) || error.code !== 'DAMAGED') throw error;
+      this.#options.log(`the archive continues from a new backup: ${error.message}`);
+      return undefined;
     }
   }
 
@@ -241,12 +253,15 @@ export class Archiver {
       await writer.catchUp(client.history);
     } catch (error) {
       if (!hasReason(error, 'CURSOR_EXPIRED') && !hasReason(error, 'HISTORY_OFF')) throw error;
-      if (!isRetained(await client.history.status({ timeoutMs: requestTimeoutMs }))) throw historyIsOff(name);
+      const status = await client.history.status({ timeoutMs: requestTimeoutMs });
+      if (!isRetained(status)) throw historyIsOff(name);
       this.#options.log(
         `the archive of keyspace ${name} has a gap, and continues from a new backup: ${errorMessage(error)}`,
       );
       const newestCut = (): Cut => this.#cuts.get(client.keyspaceId) ?? writer.position;
-      if (newestCut().revision <= writer.position.revision) await this.backUp();
+      const { revision, timeline } = newestCut();
+      const isNewer = revision > writer.position.revision || timeline !== writer.position.timeline;
+      if (!isNewer || (timeline ?? null) !== status.timeline) await this.backUp();
       keyspace.writer = this.#createWriter(client, newestCut());
     }
   }

@@ -12,10 +12,11 @@ import type { Cut } from './manifest.js';
 const timeout = { timeoutMs: requestTimeoutMs };
 
 /** Returns the cut at a revision that has just been closed. */
-export function cutAt(revision: number, runtime: Runtime): Cut {
+export function cutAt(revision: number, timeline: number | null, runtime: Runtime): Cut {
   const revisionMs = Math.floor(revision / 1000);
   const wallMs = Math.floor(runtime.wallMs());
-  return { revision, timeMs: revisionMs <= wallMs + revisionAheadMsMax ? revisionMs : wallMs };
+  const timeMs = revisionMs <= wallMs + revisionAheadMsMax ? revisionMs : wallMs;
+  return timeline === null ? { revision, timeMs } : { revision, timeMs, timeline };
 }
 
 /** Converts a batch of the log to the records of a change set. */

@@ -9,7 +9,7 @@ import { cutAt, LogHold, toRecords } from './change_log.js';
 import { ChangeSetWriter } from './change_set.js';
 import { type CopyOptions, copyShards } from './copy_shards.js';
 import { requestTimeoutMs } from './limits.js';
-import type { SavedKeyspace, SavedShard } from './manifest.js';
+import type { Cut, SavedKeyspace, SavedShard } from './manifest.js';
 
 export interface KeyspaceCopyOptions extends Omit<CopyOptions, 'client' | 'isLogged'> {
   readonly keyspaceId: number;
@@ -44,13 +44,15 @@ export async function copyKeyspace(
     client = await cluster.connect(keyspace.name);
     if (client.keyspaceId !== keyspaceId) return false;
     hold = await LogHold.take(client.history, options.holdId, { runtime, warn });
+    // The timeline is read before the entries, so that a recovery or a restore during the copy fails it.
+    const status = hold === null ? null : await client.history.status({ timeoutMs: requestTimeoutMs });
     await copyEntries(client, keyspace.shards, options, hold !== null);
-    if (hold === null) return true;
-    const { retainMs } = await client.history.status({ timeoutMs: requestTimeoutMs });
+    if (hold === null || status === null) return true;
+    const { retainMs, timeline } = status;
     if (retainMs > 0) keyspace.retainMs = retainMs;
     const atLeast = keyspace.shards.reduce((highest, { revision }) => Math.max(highest, revision), hold.after);
-    const cut = cutAt(await client.history.closeRevision({ atLeast, timeoutMs: requestTimeoutMs }), runtime);
-    keyspace.consistent = { keyspaceId, cut, changes: await copyChanges(client, hold.after, cut.revision, options) };
+    const cut = cutAt(await client.history.closeRevision({ atLeast, timeoutMs: requestTimeoutMs }), timeline, runtime);
+    keyspace.consistent = { keyspaceId, cut, changes: await copyChanges(client, hold.after, cut, options) };
     return true;
   } catch (error) {
     if (isDropped(error)) return false;
@@ -96,14 +98,14 @@ async function copyEntries(
 async function copyChanges(
   client: KeyspaceClient,
   after: number,
-  upTo: number,
+  { revision: upTo, timeline }: Cut,
   { keep, throttle }: KeyspaceCopyOptions,
 ) {
   const writer = new ChangeSetWriter(async (sha256, content) => {
     await keep(sha256, content);
     await throttle({ bytes: content.length, entries: 0 });
   });
-  for await (const { changes } of client.history.changes({ after, upTo }, { timeoutMs: requestTimeoutMs })) {
+  for await (const { changes } of client.history.changes({ after, upTo, timeline }, { timeoutMs: requestTimeoutMs })) {
     await writer.add(toRecords(changes));
   }
   return writer.finish();

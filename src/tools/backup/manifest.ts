@@ -48,6 +48,8 @@ export const cutSchema = z.object({
   revision: z.int().min(0),
   /** The time of that state in milliseconds since the Unix epoch. */
   timeMs: z.int().min(0),
+  /** The timeline of the keyspace. It is absent below cluster version 9, and earlier releases ignore it. */
+  timeline: z.int().min(0).optional(),
 });
 
 /** The chunks with the changes of single keys, and those with range deletions. */

@@ -107,6 +107,7 @@ export async function planPointInTime(
       window.first.revision < revision ? window.segments.findIndex(({ cut }) => cut.revision >= revision) + 1 : 0;
     const segments = await readSegments(target, window.id, window.segments.slice(0, count));
     if (segments === null) continue;
+    checkTimelines(name, window.first, segments);
     const archived = segments.map(({ changes, cut }, at) => ({
       after: (segments[at - 1]?.cut ?? window.first).revision,
       changes,
@@ -117,6 +118,14 @@ export async function planPointInTime(
     return { ...plan, changeSets: [...plan.changeSets, ...archived], revision, timeMs };
   }
   throw new BackupError('RUNNING', 'the archive kept changing while it was being read: try again');
+}
+
+/** Two timelines can have the same revisions, if a cluster was restored while its clocks were behind. */
+function checkTimelines(name: string, first: Cut, segments: readonly ArchiveSegment[]): void {
+  const timelines = new Set([first, ...segments.map(({ cut }) => cut)].flatMap(({ timeline }) => timeline ?? []));
+  if (timelines.size <= 1) return;
+  const problem = `the archive of keyspace ${name} has changes from before and after a restore or a shard recovery`;
+  throw new BackupError('DAMAGED', `${problem}: restore a backup without --at, and archive to a new location`);
 }
 
 /** Returns null if the archiver has replaced one of the segments since they were listed. */

@@ -1,5 +1,6 @@
 import type { Runtime } from '../../base/runtime.js';
-import type { KeyspaceHistory } from '../../client/index.js';
+import { type KeyspaceHistory, SkerryError } from '../../client/index.js';
+import { cursorExpiredReason, originalTimeline } from '../../model/timeline.js';
 import { type ArchiveId, type SegmentBounds, segmentChunkNames, segmentName, writeSegment } from './archive.js';
 import type { BackupTarget } from './backup_target.js';
 import { cutAt, toRecords } from './change_log.js';
@@ -31,12 +32,19 @@ export class SegmentWriter {
 
   /**
    * Archives every write that has been acknowledged so far. After a failure it can be called again.
-   * @throws BackupError, SkerryError with the reason CURSOR_EXPIRED or HISTORY_OFF if the log has a gap
+   * @throws BackupError, SkerryError with the reason CURSOR_EXPIRED or HISTORY_OFF if the log has a gap, or
+   * is on another timeline
    */
   async catchUp(history: KeyspaceHistory): Promise<void> {
     const timeout = { timeoutMs: requestTimeoutMs };
     const after = this.#position.revision;
-    const last = cutAt(await history.closeRevision({ atLeast: after, ...timeout }), this.#runtime);
+    const { timeline } = await history.status(timeout);
+    // This comes before the closed revision, which a restored shard may reject as too far ahead.
+    if (this.#position.timeline !== undefined && this.#position.timeline !== (timeline ?? originalTimeline)) {
+      const details = { reason: cursorExpiredReason };
+      throw new SkerryError('FAILED_PRECONDITION', 'the keyspace went through a restore or a shard recovery', { details });
+    }
+    const last = cutAt(await history.closeRevision({ atLeast: after, ...timeout }), timeline, this.#runtime);
     // The names of the chunks depend on where the segment ends, so they stay in memory until that is known.
     const contents = new Map<string, Buffer>();
     let bytes = 0;
@@ -46,10 +54,10 @@ export class SegmentWriter {
       return Promise.resolve();
     };
     let writer = new ChangeSetWriter(keep);
-    for await (const { changes, resolved } of history.changes({ after, upTo: last.revision }, timeout)) {
+    for await (const { changes, resolved } of history.changes({ after, upTo: last.revision, timeline }, timeout)) {
       await writer.add(toRecords(changes));
       if (resolved <= this.#position.revision || (resolved < last.revision && bytes < segmentBytesMax)) continue;
-      await this.#write(resolved === last.revision ? last : cutAt(resolved, this.#runtime), writer, contents);
+      await this.#write(resolved === last.revision ? last : cutAt(resolved, timeline, this.#runtime), writer, contents);
       writer = new ChangeSetWriter(keep);
       contents.clear();
       bytes = 0;

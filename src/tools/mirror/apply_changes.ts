@@ -17,8 +17,10 @@ import { isVerified, verifyLineage } from './verify_lineage.js';
 /** Applies the source's changes from the standby's cursor up to a revision, or until the claim ends. */
 export async function applyChanges(claim: KeyspaceClaim, source: MirrorSource, upTo?: number): Promise<void> {
   do {
-    const applier = new ChangeApplier(claim, source, await verifyLineage(claim, source));
-    for await (const batch of source.changes(claim.record.cursor, upTo, claim.signal)) {
+    const lineage = await verifyLineage(claim, source);
+    const applier = new ChangeApplier(claim, source, lineage);
+    const request = { after: claim.record.cursor, upTo, timeline: lineage.timeline };
+    for await (const batch of source.changes(request, claim.signal)) {
       if (!isVerified(claim, source)) break;
       await applier.apply(batch);
     }

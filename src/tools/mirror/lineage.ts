@@ -18,15 +18,18 @@ import { changeBytes } from './read_ahead.js';
  *     source    ──a──b──┬──────────────x──y──▶
  *     standby   ──a──b──┴──c──d──┤ cursor
  *
- * The lineage of a standby is a running digest of the source's change log, with marks at growing distances
- * from its end. The source continues that history if its log still yields the same digest. A rollback loses
- * the end of a log, so it is enough to compare the end. The older marks locate the fork.
+ * The lineage of a standby has the source's timeline (src/model/timeline.ts), which every recovery and
+ * accepted restore changes. Old stores have no timelines, and an undetected copy starts none.
+ *
+ * For these, the lineage also has a running digest of the source's change log, with marks at growing
+ * distances from its end. The source continues that history if its log still yields the same digest. A
+ * rollback loses the end of a log, so it is enough to compare the end. The older marks locate the fork.
  *
  * The source stores nothing for this. The check needs only the grant to read, and works with any release.
  *
  * If only some shards went back, the others may have many later changes, so the end of the log is not enough.
- * The stores report when a restore was last accepted. If that is after the cursor, the check begins at the
- * oldest mark. A shard may have lost an even older change, so the lineage is partial if the digest matches.
+ * If a store reports a restore that started no timeline, the check begins at the oldest mark. A shard may
+ * have lost an even older change, so the lineage is partial if the digest matches.
  *
  * Stores of release 0.3.0 and undetected copies report no restore. For them, the check reaches back to the
  * lowest revision of any shard, and must come before the caller closes a revision of the source.
@@ -40,6 +43,8 @@ import { changeBytes } from './read_ahead.js';
 export interface SourceLog {
   /** It has every change above this revision. */
   readonly availableAfter: number;
+  /** Null below cluster version 9. */
+  readonly timeline: number | null;
   read(after: number, upTo: number): AsyncIterable<LogBatch>;
 }
 
@@ -60,9 +65,10 @@ export function extendLineage(lineage: MirrorLineage, { changes, resolved }: Log
  * change. The log can only be read forwards and may be huge, so its end is found by bisection.
  */
 export async function startLineage(log: SourceLog, upTo: number, isPartial: boolean): Promise<MirrorLineage> {
+  const timeline = log.timeline ?? undefined;
   let [low, high] = [Math.min(log.availableAfter, upTo), upTo];
   for (let after = low; ; after = low + Math.floor((high - low) / 2)) {
-    let lineage: MirrorLineage = { upTo: after, marks: [{ revision: after, bytes: 0, digest: 0 }], isPartial };
+    let lineage: MirrorLineage = { upTo: after, marks: [{ revision: after, bytes: 0, digest: 0 }], isPartial, timeline };
     for await (const batch of log.read(after, upTo)) {
       lineage = extendLineage(lineage, batch);
       if (lastMark(lineage).bytes > lineageCheckBytes && lineage.upTo < high) break;

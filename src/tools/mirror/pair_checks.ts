@@ -135,7 +135,7 @@ export function findGap(
   if (fork !== undefined) return forkRefusal(fork, name);
   if (record === undefined || record.cursor === 0) return null;
   const isExpired = record.cursor < (source.state.availableAfter ?? 0);
-  if (!hasRecoveredShard && !isExpired) return null;
+  if (!hasRecoveredShard && !isExpired && !source.hasLeftTimelineOf(record)) return null;
   // The lineage will not be compared, so a fork cannot be ruled out.
   if (source.mayHaveLostWritesOf(record)) return lostWritesRefusal(name);
   if (hasRecoveredShard) return damagedRefusal(name);

@@ -109,7 +109,7 @@ export async function rehearseSwitchover(options: StandbyOptions & SourceOptions
     if (record?.role !== MirrorRole.STANDBY || record.lineage === undefined) return state;
     const { lineage } = record;
     const log = await source.openLog();
-    const isRestored = source.wasRestoredSince(record);
+    const isRestored = source.hasUndatedRestore(record);
     const lowestRevision = isRestored ? 0 : source.state.lowestRevision;
     const reachesBack = findCheckStart(log, lineage, lowestRevision).revision < findCheckStart(log, lineage).revision;
     // Reading the log would raise the revision of the shard that went back, and a rehearsal stores no fork.

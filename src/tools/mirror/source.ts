@@ -1,8 +1,10 @@
 import { errorMessage } from '../../base/thrown.js';
 import { firstShard, type MirrorState } from '../../client/core/history/mirror_access.js';
+import type { LogRequest } from '../../client/core/history/keyspace_history.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type LogBatch, SkerryError } from '../../client/index.js';
 import { isWritable } from '../../model/mirror_state.js';
+import { originalTimeline } from '../../model/timeline.js';
 import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { cutsMax, requestTimeoutMs, revisionLeadMsMax } from './limits.js';
 import type { SourceLog } from './lineage.js';
@@ -69,20 +71,30 @@ export class MirrorSource {
 
   /** Refreshes the state, and returns the change log as it is now. */
   async openLog(signal: AbortSignal = new AbortController().signal): Promise<SourceLog> {
-    const { availableAfter, revision } = await this.refresh(signal);
+    const { availableAfter, revision, timeline } = await this.refresh(signal);
     // Without a history, the next attempt to read changes reports that.
-    return { availableAfter: availableAfter ?? revision, read: (after, upTo) => this.changes(after, upTo, signal) };
+    const read: SourceLog['read'] = (after, upTo) => this.changes({ after, upTo, timeline }, signal);
+    return { availableAfter: availableAfter ?? revision, timeline, read };
   }
 
-  /** Whether, as of the last refresh, a store has accepted a restore after the cursor of a standby. */
-  wasRestoredSince({ cursor, sourceTimeMs }: MirrorRecord): boolean {
-    // If the source's cluster clock was once set ahead, its revisions stay in the future.
-    return this.#state.restoredAtMs > Math.min(cursor / 1000, sourceTimeMs);
+  /** Whether, as of the last refresh, the source has left the timeline that a standby has followed. */
+  hasLeftTimelineOf({ lineage }: MirrorRecord): boolean {
+    return lineage?.timeline !== undefined && lineage.timeline !== (this.#state.timeline ?? originalTimeline);
+  }
+
+  /**
+   * Whether a store reports a restore for which no timeline says whether it came before or after the cursor
+   * of a standby. That happens only if a cluster is or was below version 9.
+   */
+  hasUndatedRestore({ lineage }: MirrorRecord): boolean {
+    const { restoredAtMs, timeline } = this.#state;
+    if (restoredAtMs === 0) return false;
+    return timeline === null || (timeline === originalTimeline && lineage?.timeline === undefined);
   }
 
   /** Whether a restore or an unsafe recovery may have lost writes that a standby has. */
   mayHaveLostWritesOf(record: MirrorRecord): boolean {
-    return this.wasRestoredSince(record) || this.#state.recoveredUpTo > record.cursor;
+    return this.hasLeftTimelineOf(record) || this.hasUndatedRestore(record) || this.#state.recoveredUpTo > record.cursor;
   }
 
   /** Closes a revision that covers every acknowledged write, and returns it. */
@@ -94,12 +106,13 @@ export class MirrorSource {
     return revision;
   }
 
-  async *changes(after: number, upTo: number | undefined, signal: AbortSignal): AsyncGenerator<LogBatch, void> {
+  async *changes(request: LogRequest, signal: AbortSignal): AsyncGenerator<LogBatch, void> {
+    const { upTo } = request;
     // Without an end, the mirror's heartbeat detects that the source is unavailable.
     const timeoutMs = upTo === undefined ? undefined : requestTimeoutMs;
     try {
       const open = (stop: AbortSignal): AsyncIterable<LogBatch> =>
-        this.client.history.changes({ after, upTo }, { signal: stop, timeoutMs });
+        this.client.history.changes(request, { signal: stop, timeoutMs });
       for await (const batch of readAhead(open, signal)) {
         if (upTo === undefined && batch.changes.length > 0) this.#checkRole(signal);
         yield batch;

@@ -1,5 +1,5 @@
 import { SkerryError } from '../../client/index.js';
-import { type MirrorLineage, MirrorRole } from '../../gen/skerry/v1/mirror.js';
+import { type LineageFork, type MirrorLineage, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import type { KeyspaceClaim } from './claim.js';
 import { lineageChecksMax } from './limits.js';
 import { findFork, markFork, startLineage } from './lineage.js';
@@ -8,11 +8,8 @@ import type { MirrorSource } from './source.js';
 
 /** The source's count of connections when the lineage of a claim was last verified. */
 const verifiedAt = new WeakMap<KeyspaceClaim, number>();
-/**
- * The time of the last restore for which the log was compared from the oldest available mark. The cursor may
- * take long to pass that time.
- */
-const comparedRestoreAtMs = new WeakMap<MirrorSource, number>();
+/** The sources whose log was compared from the oldest mark, with the restore for which that was done. */
+const comparedRestores = new WeakMap<MirrorSource, number>();
 
 /**
  * Whether all that was read from the source since verifyLineage() belongs to the verified history. A rollback
@@ -34,17 +31,23 @@ export async function verifyLineage(claim: KeyspaceClaim, source: MirrorSource):
     const connections = source.client.mirror.connectionsOpened;
     const log = await source.openLog(claim.signal);
     const { restoredAtMs } = source.state;
-    const isRestored = source.wasRestoredSince(claim.record) && comparedRestoreAtMs.get(source) !== restoredAtMs;
+    const isRestored = source.hasUndatedRestore(claim.record);
+    const isCompared = comparedRestores.get(source) === restoredAtMs;
     // An earlier check has raised the revisions of the shards that it read. After a restore, no mark is known
     // to be a common point, because a write may have raised the revision of a shard that went back.
-    lowestRevision = isRestored ? 0 : Math.min(lowestRevision, source.state.lowestRevision);
+    lowestRevision = isRestored && !isCompared ? 0 : Math.min(lowestRevision, source.state.lowestRevision);
     let lineage = stored ?? (await startLineage(log, cursor, true));
-    const fork = stored === undefined ? null : await findFork(log, stored, lowestRevision);
+    let fork: LineageFork | null = null;
+    if (source.hasLeftTimelineOf(claim.record)) fork = { after: 0, upTo: cursor };
+    else if (stored !== undefined) fork = await findFork(log, stored, lowestRevision);
     if (source.client.mirror.connectionsOpened !== connections) continue;
     if (fork === null) {
       if (isRestored && !lineage.isPartial) lineage = { ...lineage, isPartial: true };
+      // A standby of an earlier release adopts the timeline once its digest has matched.
+      const isAdoptable = log.timeline !== null && cursor >= log.availableAfter;
+      if (lineage.timeline === undefined && isAdoptable) lineage = { ...lineage, timeline: log.timeline };
       if (lineage !== stored) await claim.commit([], { lineage });
-      if (isRestored) comparedRestoreAtMs.set(source, restoredAtMs);
+      if (isRestored) comparedRestores.set(source, restoredAtMs);
       verifiedAt.set(claim, connections);
       return lineage;
     }

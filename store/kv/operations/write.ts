@@ -1,9 +1,10 @@
-import { predatesRestore } from '../../../src/model/mirror_state.js';
-import { diskFull, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
+import { findVersionLack, timelineVersion } from '../../../src/model/cluster_version.js';
+import { diskFull, failedPrecondition, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
 import { decodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
 import type { RevisionBounds } from '../../clock/revision_bounds.js';
+import type { RestoredReplicas } from '../../history/restored_replicas.js';
 import { busyRetryAfterMs, engineBacklogBytesMax, writeBytesMax } from '../../limits.js';
 import { mirrorError } from '../../mirror/shard_mirror.js';
 import type { Replicas } from '../../replicas/replicas.js';
@@ -15,9 +16,10 @@ import type { Reservations } from '../../transactions/reservations.js';
 import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
 import type { KvWrites } from '../kv_writes.js';
 import type { ShardOperation } from '../shard_operation.js';
-import { checkTime, findLatestTimeMs } from '../time_checks.js';
+import { checkTime } from '../time_checks.js';
 
-export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'lineage'> {
+export interface WriteParts extends Pick<StoreParts, 'clusterVersion'> {
+  readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly revisionBounds: RevisionBounds;
@@ -56,18 +58,17 @@ function isUnthrottledStep({ step }: ShardWrite): boolean {
   return step !== null && step.content.$case !== 'prepare';
 }
 
-/** A mirror that has outlived a restore would store a new record, which hides that the shard went back. */
+/** A mirror that has outlived a restore must not continue from a cursor that the shard has not reached. */
 function checkRestore(
-  { clock, lineage }: WriteParts,
+  { restored, clusterVersion }: WriteParts,
   machine: ShardStateMachine,
   { command }: ShardWrite,
 ): TypedError | null {
   if (command.mirror === undefined) return null;
   const { mirror } = machine.state;
-  if (mirror === null || !predatesRestore(mirror, lineage.lastRestoreAtMs, findLatestTimeMs(clock, machine)))
-    return null;
-  // Until the clock is verified, even the record of a new copy is dated before the restore.
-  return clock.isVerified ? mirrorError('fenced', mirror) : serverIsBusy('clock_unverified', busyRetryAfterMs);
+  if (!restored.awaitsTimeline(machine)) return mirror?.predatesTimeline === true ? mirrorError('fenced', mirror) : null;
+  const lack = findVersionLack(clusterVersion.current, timelineVersion, 'mirroring into a restored store');
+  return lack === null ? serverIsBusy('restore', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
 }
 
 function checkSpace({ replicas, isDiskFull }: WriteParts, shardId: number, write: ShardWrite): TypedError | null {

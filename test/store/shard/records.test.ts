@@ -9,6 +9,7 @@ import {
   recordAt,
 } from '../../../store/shard/replica_records.js';
 import { testShard } from '../support/machine_driver.js';
+import { TimelineSpan } from '../../../src/gen/skerry/v1/history.js';
 import { ShardMirror } from '../../../src/gen/skerry/v1/mirror.js';
 
 const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
@@ -37,6 +38,7 @@ t.test('the session encoder writes every field exactly as the generated code doe
     expiredUpTo: fc.array(number, { maxLength: 5 }),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
     history: fc.constant(undefined),
+    timelines: fc.array(fc.constant(TimelineSpan.decode(Buffer.of(0x18, 1))), { maxLength: 1 }),
     mirror: fc.constantFrom(undefined, ShardMirror.decode(Buffer.of(0x18, 1))),
     rollbacks: fc.array(fc.record({ id: fc.constant({ sessionId: 1, number: 2 }), deadline: number }, plain), {
       maxLength: 1,

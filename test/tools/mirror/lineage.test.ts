@@ -11,6 +11,7 @@ function logOf(changes: readonly LoggedChange[], availableAfter = 0): SourceLog 
   const log = {
     availableAfter,
     changesRead: 0,
+    timeline: null,
     async *read(after: number, upTo: number): AsyncGenerator<LogBatch> {
       if (after >= upTo) return;
       if (after < availableAfter) throw new Error('the cursor has expired');

@@ -7,18 +7,19 @@ import { SkerryError } from '../../errors.js';
 import { scanPageRowsDefault } from '../../limits.js';
 import type { BufferMeter } from '../raw_types.js';
 import { ChangeReader, type LoggedChange, type SpanPosition } from './change_reader.js';
-import { CursorCodec, type FeedPosition } from './feed_cursor.js';
+import { CursorCodec, type FeedPosition, type SavedPosition } from './feed_cursor.js';
 import {
   type HistoryCallLimits,
   callShards,
   hasReason,
   highest,
   isTransient,
+  retryTransient,
   type Selection,
 } from './history_calls.js';
-import { emptyBatchIntervalMs, historyTimeoutMsDefault, snapshotRetryDelays } from './limits.js';
+import { KnownTimelines } from './known_timelines.js';
+import { emptyBatchIntervalMs, historyTimeoutMsDefault } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
-import { sleep } from '../../../base/runtime.js';
 
 export interface FeedRequest {
   readonly selection: Selection;
@@ -57,7 +58,7 @@ export class ChangeFeed {
   readonly #cursors: CursorCodec;
   readonly #limits: HistoryCallLimits;
   /** Null until a feed that starts now has chosen its revision. */
-  #position: FeedPosition | null;
+  readonly #position: SavedPosition | null;
 
   /** @throws SkerryError INVALID_ARGUMENT if the cursor does not belong to this feed */
   constructor(core: ClientCore, request: FeedRequest, snapshots: Set<ReadSnapshot>) {
@@ -68,21 +69,24 @@ export class ChangeFeed {
     this.#cursors = new CursorCodec(core.clusterId, core.keyspace.keyspaceId, selection);
     this.#limits = { time: { timeoutMs: Math.min(timeoutMs, historyTimeoutMsDefault), endMs: Infinity }, signal };
     if (after !== undefined) this.#position = this.#cursors.decode(after);
-    else this.#position = withSnapshot ? { spans: [], snapshotFrom: selection.startKey } : null;
+    else this.#position = withSnapshot ? { spans: [], snapshotFrom: selection.startKey, timeline: null } : null;
   }
 
   async *batches(): AsyncGenerator<FeedBatch, void, undefined> {
     const { runtime } = this.#core;
-    let position = this.#position;
+    const expected = this.#position?.timeline ?? null;
+    // The timelines come first, so that everything that the feed reads is at least as new as they are.
+    const timelines = await this.#retry(() => KnownTimelines.find(this.#core, this.#request.selection, expected, this.#limits));
+    let position: FeedPosition | null = this.#position;
     let isStarting = position?.snapshotFrom !== null;
     if (position === null) position = await this.#retry(() => this.#startNow());
-    else if (position.snapshotFrom !== null) position = yield* this.#initialEntries(position);
+    else if (position.snapshotFrom !== null) position = yield* this.#initialEntries(position, timelines);
     if (this.#request.isOrdered && new Set(position.spans.map(({ after }) => after)).size > 1) {
-      position = yield* this.#alignSpans(position);
+      position = yield* this.#alignSpans(position, timelines);
       isStarting = true;
     }
-    if (isStarting) yield { changes: [], cursor: this.#cursors.encode(position), isInitial: false };
-    const reader = this.#openReader(position, Infinity);
+    if (isStarting) yield { changes: [], cursor: this.#cursors.encode(position, timelines.digest), isInitial: false };
+    const reader = this.#openReader(position, timelines, Infinity);
     let yieldedAtMs = runtime.nowMs();
     for await (const { changes } of reader.batches()) {
       // A batch without changes keeps the consumer's cursor from expiring while its keys are not written.
@@ -91,17 +95,18 @@ export class ChangeFeed {
       yieldedAtMs = runtime.nowMs();
       yield {
         changes,
-        cursor: this.#cursors.encode({ spans: reader.positions, snapshotFrom: null }),
+        cursor: this.#cursors.encode({ spans: reader.positions, snapshotFrom: null }, timelines.digest),
         isInitial: false,
       };
     }
   }
 
-  #openReader({ spans }: FeedPosition, upTo: number): ChangeReader {
+  #openReader({ spans }: FeedPosition, timelines: KnownTimelines, upTo: number): ChangeReader {
     const { selection, isOrdered, timeoutMs, signal, meter } = this.#request;
     return new ChangeReader(this.#core, {
       positions: spans,
       prefix: selection.prefix,
+      timelines,
       isOrdered,
       upTo,
       timeoutMs,
@@ -111,13 +116,13 @@ export class ChangeFeed {
   }
 
   /** Yields the changes that bring all spans to one revision, and returns that position. */
-  async *#alignSpans(start: FeedPosition): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+  async *#alignSpans(start: FeedPosition, timelines: KnownTimelines): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
     // A cursor with many spans keeps only lower bounds of their revisions, so the shards are asked.
     const upTo = Math.max(await this.#retry(() => this.#checkHistory()), ...start.spans.map(({ after }) => after));
-    const reader = this.#openReader(start, upTo);
+    const reader = this.#openReader(start, timelines, upTo);
     const position = (): FeedPosition => ({ spans: reader.positions, snapshotFrom: null });
     for await (const { changes } of reader.batches()) {
-      if (changes.length > 0) yield { changes, cursor: this.#cursors.encode(position()), isInitial: true };
+      if (changes.length > 0) yield { changes, cursor: this.#cursors.encode(position(), timelines.digest), isInitial: true };
     }
     return position();
   }
@@ -147,7 +152,7 @@ export class ChangeFeed {
   }
 
   /** Yields the existing entries, and returns the position from which the changes follow. */
-  async *#initialEntries(start: FeedPosition): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+  async *#initialEntries(start: FeedPosition, timelines: KnownTimelines): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
     const { selection } = this.#request;
     await this.#retry(() => this.#checkHistory());
     let position = start;
@@ -174,7 +179,7 @@ export class ChangeFeed {
           const changes = rows.map(({ key, row }): LoggedChange => {
             return { type: 'set', revision: readRevision(asBuffer(row)), key: Buffer.from(key), row: Buffer.from(row) };
           });
-          yield { changes, cursor: this.#cursors.encode(position), isInitial: true };
+          yield { changes, cursor: this.#cursors.encode(position, timelines.digest), isInitial: true };
         }
         position = positionAt(null);
       } catch (error) {
@@ -188,17 +193,7 @@ export class ChangeFeed {
     return position;
   }
 
-  /** Waits for unavailable shards, up to the feed's timeout. */
-  async #retry<T>(work: () => Promise<T>): Promise<T> {
-    const { runtime } = this.#core;
-    const endMs = runtime.nowMs() + this.#request.timeoutMs;
-    for (;;) {
-      try {
-        return await work();
-      } catch (error) {
-        if (!isTransient(error) || runtime.nowMs() + snapshotRetryDelays.maxMs >= endMs) throw error;
-        await sleep(runtime, snapshotRetryDelays.maxMs);
-      }
-    }
+  #retry<T>(work: () => Promise<T>): Promise<T> {
+    return retryTransient(this.#core, this.#request.timeoutMs, work);
   }
 }

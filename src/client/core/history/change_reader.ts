@@ -6,6 +6,7 @@ import type { ClientCore } from '../client_core.js';
 import { abortedError } from '../../errors.js';
 import type { BufferMeter } from '../raw_types.js';
 import { callShard, isTransient, noKey } from './history_calls.js';
+import type { KnownTimelines } from './known_timelines.js';
 import * as limits from './limits.js';
 
 /** A change in the log. Keys are encoded keys. */
@@ -32,6 +33,7 @@ export interface ChangeReaderOptions {
   /** Adjacent spans in key order. */
   readonly positions: readonly SpanPosition[];
   readonly prefix: Buffer;
+  readonly timelines: KnownTimelines;
   /** If true, changes are delivered in revision order across shards, and a batch has whole revisions. */
   readonly isOrdered: boolean;
   /** The last revision to read, or Infinity. It needs `isOrdered`. */
@@ -47,6 +49,8 @@ interface Part {
   readonly startKey: Buffer;
   endKey: Buffer;
   shardId: number;
+  /** The known timelines of its keys. Null until the next poll needs them. */
+  timelineIds: number[] | null;
   /** Every change up to this revision has been received. */
   received: number;
   /** Where the last page ended, if that was within the next revision. */
@@ -208,6 +212,7 @@ export class ChangeReader {
         left.delivered === part.delivered
       ) {
         left.endKey = part.endKey;
+        left.timelineIds = null;
         left.closed = Math.min(left.closed, part.closed);
         part.isMerged = true;
         joined++;
@@ -225,7 +230,8 @@ export class ChangeReader {
     // The first poll does not wait, so that the reader learns whether the shard must be closed.
     const waitMs = part.isCaughtUp ? Math.floor(Math.min(limits.pollWaitMs, timeoutMs / 2)) : 0;
     const { received: after, position } = part;
-    const value = { after, position, upTo: upTo === Infinity ? undefined : upTo, waitMs, pageBytes };
+    const timelines = { ids: (part.timelineIds ??= this.#options.timelines.idsIn(part)) };
+    const value = { after, position, upTo: upTo === Infinity ? undefined : upTo, waitMs, pageBytes, timelines };
     const result = await this.#call(part, { $case: 'read', value }, waitMs);
     part.isPolling = false;
     if (!part.isMerged) this.#accept(part, result);
@@ -254,6 +260,7 @@ export class ChangeReader {
     part.position = Buffer.from(result.position);
     part.isCaughtUp = !result.more;
     this.retainMs = result.retainMs;
+    this.#options.timelines.note(result);
     this.#newest = Math.max(this.#newest, changes.at(-1)?.revision ?? 0);
   }
 
@@ -312,6 +319,7 @@ function newPart({ startKey, endKey }: KeySpan, received: number, delivered: num
     startKey,
     endKey,
     shardId: 0,
+    timelineIds: null,
     received,
     position,
     delivered,

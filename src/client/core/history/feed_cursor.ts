@@ -16,6 +16,11 @@ export interface FeedPosition {
   readonly snapshotFrom: Buffer | null;
 }
 
+/** A position, and the digest of the timelines on which it lies, if that is known. */
+export interface SavedPosition extends FeedPosition {
+  readonly timeline: number | null;
+}
+
 /** The format version. It also distinguishes a cursor from a revision, which consists of hex digits. */
 const formatPrefix = 'v1.';
 const checksumBytes = 4;
@@ -31,7 +36,7 @@ export class CursorCodec {
     this.#subject = crc32([clusterId, keyspaceId, ...keys].join());
   }
 
-  encode({ spans, snapshotFrom }: FeedPosition): string {
+  encode({ spans, snapshotFrom }: FeedPosition, timeline: number | null): string {
     const groupSize = Math.ceil(spans.length / cursorSpansMax);
     const encoded: FeedCursor['spans'] = [];
     for (let at = 0; at < spans.length; at += groupSize) {
@@ -41,7 +46,7 @@ export class CursorCodec {
         encoded.push({ startKey: at === 0 ? noKey : (group[0]?.startKey ?? noKey), after });
     }
     if (snapshotFrom !== null) encoded.push({ startKey: spans.length === 0 ? noKey : snapshotFrom });
-    const content = encodeGenerated(FeedCursor, { subject: this.#subject, spans: encoded });
+    const content = encodeGenerated(FeedCursor, { subject: this.#subject, spans: encoded, timeline: timeline ?? undefined });
     // A truncated cursor could otherwise be valid, and would skip changes.
     const checksum = Buffer.alloc(checksumBytes);
     checksum.writeUInt32BE(crc32(content));
@@ -49,16 +54,17 @@ export class CursorCodec {
   }
 
   /** Also accepts a revision. @throws SkerryError INVALID_ARGUMENT */
-  decode(text: unknown): FeedPosition {
+  decode(text: unknown): SavedPosition {
     const { startKey, endKey } = this.#selection;
     if (typeof text !== 'string') throw malformedCursorError();
     const revision = parseRevision(text);
-    if (revision !== null) return { spans: [{ startKey, endKey, after: revision }], snapshotFrom: null };
+    if (revision !== null) return { spans: [{ startKey, endKey, after: revision }], snapshotFrom: null, timeline: null };
     const cursor = parse(text);
     if (cursor.subject !== this.#subject) {
       const message = 'the cursor belongs to another cluster, keyspace or key range: start again from a snapshot';
       throw invalidArgument('after', 'CURSOR_MISMATCH', message);
     }
+    const { timeline = null } = cursor;
     const starts = cursor.spans.map((span, at) => (at === 0 ? startKey : Buffer.from(span.startKey)));
     const spans: SpanPosition[] = [];
     for (const [at, start] of starts.entries()) {
@@ -67,11 +73,11 @@ export class CursorCodec {
       if (!inRange(start, startKey, endKey) || (next !== undefined && next.compare(start) <= 0))
         throw malformedCursorError();
       if (after !== undefined) spans.push({ startKey: start, endKey: next ?? endKey, after });
-      else if (next === undefined) return { spans, snapshotFrom: start };
+      else if (next === undefined) return { spans, snapshotFrom: start, timeline };
       else throw malformedCursorError();
     }
     if (spans.length === 0) throw malformedCursorError();
-    return { spans, snapshotFrom: null };
+    return { spans, snapshotFrom: null, timeline };
   }
 }
 

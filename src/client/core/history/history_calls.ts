@@ -1,4 +1,6 @@
+import { sleep } from '../../../base/runtime.js';
 import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
+import { digestTimelines } from '../../../model/timeline.js';
 import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../gen/skerry/v1/history.js';
 import { OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
 import { decodeUnbounded, encodeGenerated, asBuffer } from '../../../net/wire/generated_messages.js';
@@ -8,7 +10,7 @@ import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import { consistencyLinearizable, consistencyStale } from '../router/consistency.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
-import { shardCallsMax } from './limits.js';
+import { shardCallsMax, snapshotRetryDelays } from './limits.js';
 
 /** Sends the operations of history.proto through the router. */
 
@@ -79,6 +81,12 @@ export async function callShards(
   return results;
 }
 
+/** Returns the digest of the timelines in the results of a span, or null below cluster version 9. */
+export function readTimeline(results: readonly HistoryResult[]): number | null {
+  const timelines = results.flatMap((result) => result.timelines);
+  return timelines.length > 0 || results.some(({ hasTimelines }) => hasTimelines) ? digestTimelines(timelines) : null;
+}
+
 export function highest(values: Iterable<number>): number {
   let result = 0;
   for (const value of values) result = Math.max(result, value);
@@ -90,6 +98,19 @@ export function isTransient(error: unknown): boolean {
   // A request for one particular store fails with these codes where other requests would find a new route.
   const routeCodes = ['STORE_UNAVAILABLE', 'STALE_ROUTE', 'SHARD_NOT_FOUND'];
   return error instanceof SkerryError && (error.retryable || routeCodes.includes(error.code));
+}
+
+/** Waits for unavailable shards, for up to `timeoutMs`, which may be Infinity. */
+export async function retryTransient<T>({ runtime }: ClientCore, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+  const endMs = runtime.nowMs() + timeoutMs;
+  for (;;) {
+    try {
+      return await work();
+    } catch (error) {
+      if (!isTransient(error) || runtime.nowMs() + snapshotRetryDelays.maxMs >= endMs) throw error;
+      await sleep(runtime, snapshotRetryDelays.maxMs);
+    }
+  }
 }
 
 export function hasReason(error: unknown, reason: string): boolean {

@@ -1,4 +1,5 @@
 import type { KeySpan } from '../../../model/encoded_key.js';
+import { timelineIdEnd } from '../../../model/timeline.js';
 import { holdTtlMsMax, retainMsMax, retainMsMin } from '../../../base/limits.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
 import * as check from '../arguments.js';
@@ -8,7 +9,8 @@ import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import { type HistoryCallLimits, callShards, highest, noKey, wholeKeyspace } from './history_calls.js';
+import { type HistoryCallLimits, callShards, highest, noKey, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
+import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
 
@@ -24,6 +26,8 @@ export interface HistoryStatus {
   readonly revision: number;
   /** The number of holds. */
   readonly holds: number;
+  /** It changes with every shard recovery and accepted restore. Null below cluster version 9. */
+  readonly timeline: number | null;
 }
 
 export interface HistoryHold {
@@ -40,6 +44,11 @@ export interface HistoryHold {
 export interface LogRequest {
   /** The revision above which changes are read. */
   readonly after: number;
+  /**
+   * The `timeline` of a status from before `after` was chosen. If it has changed, the read fails with
+   * CURSOR_EXPIRED.
+   */
+  readonly timeline?: number | null | undefined;
   /** The last revision to read. Without it, the log is followed forever. */
   readonly upTo?: number | undefined;
   /** Encoded keys. The default is the whole keyspace. */
@@ -142,15 +151,18 @@ export class KeyspaceHistory {
     options: LogOptions = check.noOptions,
   ): AsyncGenerator<LogBatch, void, undefined> {
     check.checkOptionNames(options, logOptionNames);
-    const { after, upTo, startKey = noKey, endKey = noKey } = request;
-    yield* new ChangeReader(this.#core, {
-      positions: [{ startKey, endKey, after: check.validateRevision(after) }],
-      prefix: noKey,
-      isOrdered: true,
-      upTo: upTo === undefined ? Infinity : check.validateRevision(upTo),
-      timeoutMs: options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs),
-      signal: options.signal,
-    }).batches();
+    const { signal } = options;
+    const { startKey = noKey, endKey = noKey, timeline = null } = request;
+    const after = check.validateRevision(request.after);
+    const upTo = request.upTo === undefined ? Infinity : check.validateRevision(request.upTo);
+    const timeoutMs = options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs);
+    if (timeline !== null) check.validateWholeNumber(timeline, 'timeline', 0, timelineIdEnd - 1);
+    const core = this.#core;
+    const span = timeline === null ? { startKey, endKey } : wholeKeyspace;
+    const limits = { time: { timeoutMs: Math.min(timeoutMs, historyTimeoutMsDefault), endMs: Infinity }, signal };
+    const timelines = await retryTransient(core, timeoutMs, () => KnownTimelines.find(core, span, timeline, limits));
+    const positions = [{ startKey, endKey, after }];
+    yield* new ChangeReader(core, { positions, prefix: noKey, timelines, isOrdered: true, upTo, timeoutMs, signal }).batches();
   }
 
   /** @internal Returns the encoded keys of a range of user keys. @throws SkerryError if it is empty */
@@ -207,5 +219,6 @@ function summarize(results: readonly HistoryResult[]): HistoryStatus {
     availableAfter: starts.length === shards.length ? highest(starts) : null,
     revision: highest(shards.map(({ revision }) => revision)),
     holds: highest(shards.map(({ holds }) => holds)),
+    timeline: readTimeline(results),
   };
 }

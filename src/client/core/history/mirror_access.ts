@@ -6,7 +6,6 @@ import {
   fencedReason,
   incompleteReason,
   isStandby,
-  predatesRestore,
   readOnlyReason,
 } from '../../../model/mirror_state.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
@@ -22,7 +21,7 @@ import { deleteSpan } from '../delete_range.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import { fetchPage, rangeAfter } from '../router/range_scan.js';
 import { commitAtomically } from '../transactions/commit.js';
-import { callShards, hasReason, highest, noKey, wholeKeyspace } from './history_calls.js';
+import { callShards, hasReason, highest, noKey, readTimeline, wholeKeyspace } from './history_calls.js';
 
 /** The mirroring state of a keyspace, combined from all its shards. */
 export interface MirrorState {
@@ -44,6 +43,8 @@ export interface MirrorState {
   /** The highest values of these fields of HistoryResult, or 0. */
   readonly restoredAtMs: number;
   readonly recoveredUpTo: number;
+  /** The digest of the keyspace's timelines, or null below cluster version 9. */
+  readonly timeline: number | null;
   /** How far the revision of any shard is ahead of its time. */
   readonly revisionLeadMs: number;
   readonly shards: number;
@@ -102,7 +103,7 @@ export class MirrorAccess {
 
   async inspect(options: OperationOptions, span?: KeySpan): Promise<MirrorState> {
     const results = await this.#callShards({ $case: 'status', value: false }, options, span);
-    return combine(results, this.#binding.core.runtime.wallMs());
+    return combine(results);
   }
 
   /** Resolves when every change up to the revision has been applied, and all later ones are above it. */
@@ -114,7 +115,7 @@ export class MirrorAccess {
   async command(command: Partial<MirrorCommand>, options: OperationOptions, span?: KeySpan): Promise<MirrorState> {
     const value = { claim: undefined, record: undefined, release: false, ...command };
     const results = await this.#callShards({ $case: 'mirror', value }, options, span);
-    const state = combine(results, this.#binding.core.runtime.wallMs());
+    const state = combine(results);
     if (compareClaims(state.claim, value.claim) === 0) return state;
     const message = 'another mirror or a promotion has taken over the keyspace';
     throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: fencedReason } });
@@ -173,7 +174,7 @@ export function isMirrorRejection(error: unknown): boolean {
   return hasReason(error, readOnlyReason) || hasReason(error, incompleteReason);
 }
 
-function combine(results: readonly HistoryResult[], wallMs: number): MirrorState {
+function combine(results: readonly HistoryResult[]): MirrorState {
   const mirrors = results.flatMap(({ mirror }) => mirror ?? []);
   const claim = mirrors.toSorted((a, b) => compareClaims(a.claim, b.claim)).at(-1)?.claim;
   const newest = results.toSorted((a, b) => compareRecords(a.mirror?.record, b.mirror?.record)).at(-1);
@@ -183,13 +184,11 @@ function combine(results: readonly HistoryResult[], wallMs: number): MirrorState
   const logStarts = results.flatMap(({ logFrom }) => logFrom ?? []);
   // A mirror sets its cursor only after every shard has a record, so a shard without one was recreated.
   const hasCursor = (record?.cursor ?? 0) > 0;
-  const isDamaged = ({ mirror, restoredAtMs = 0, timeMs }: HistoryResult): boolean =>
+  const isDamaged = ({ mirror }: HistoryResult): boolean =>
     mirror?.record === undefined ||
     mirror.record.isDamaged ||
     // A shard that has missed a promotion may also have lost the mirror's last writes.
-    ((isStandby(record) || mirror.record.role !== record?.role) &&
-      // The time of a restored shard is behind until its leader has verified its clock.
-      predatesRestore(mirror, restoredAtMs, Math.max(timeMs, wallMs)));
+    ((isStandby(record) || mirror.record.role !== record?.role) && mirror.predatesTimeline === true);
   return {
     claim,
     record,
@@ -203,6 +202,7 @@ function combine(results: readonly HistoryResult[], wallMs: number): MirrorState
     lowestRevision: lowest(({ revision }) => revision),
     restoredAtMs: highest(results.map(({ restoredAtMs = 0 }) => restoredAtMs)),
     recoveredUpTo: highest(results.map(({ recoveredUpTo = 0 }) => recoveredUpTo)),
+    timeline: readTimeline(results),
     revisionLeadMs: highest(results.map(({ revision, timeMs }) => revision / 1000 - timeMs)),
     shards: results.length,
     retainMs: lowest(({ retainMs }) => retainMs),

@@ -132,6 +132,12 @@ export class LineageTracker {
     return Math.max(this.#own.restoredAtMs, this.peers.restoredAtMs);
   }
 
+  /** Identifies the last restore of this directory, and says whether the current run has accepted it. */
+  get ownRestore(): { readonly restoredAtMs: number; readonly isNew: boolean } {
+    const { restoredAtMs, runs } = this.#own;
+    return { restoredAtMs, isNew: this.acceptsRestore && restoredAtMs >= (runs.at(-1)?.startedAtMs ?? 0) };
+  }
+
   /**
    * Returns the lineage to present to a peer, or without `peerId` to a server of the other kind. It has the
    * last position that was sent there instead of the current one, because the log of a process that was

@@ -37,7 +37,12 @@ export interface HistoryOp {
     /** Releases the hold with this id. */
     | { $case: 'release'; value: string } //
     /** Changes the mirroring state. It needs cluster version 6. */
-    | { $case: 'mirror'; value: MirrorCommand }
+    | { $case: 'mirror'; value: MirrorCommand } //
+    /**
+     * Starts a new timeline in the shard, unless the keys of the span have one that started after this
+     * position. A store sends it for a replica that it has from a restore. It needs cluster version 9.
+     */
+    | { $case: 'startTimeline'; value: ShardPosition }
     | undefined;
 }
 
@@ -53,6 +58,13 @@ export interface ReadChanges {
   waitMs: number;
   /** The approximate size of the page. */
   pageBytes: number;
+  /** The read fails if a key of the span is on another timeline. Clients of earlier releases omit it. */
+  timelines?: TimelineIds | undefined;
+}
+
+/** TimelineIds lists the timelines that a reader knows, besides the original one. */
+export interface TimelineIds {
+  ids: number[];
 }
 
 /** TakeHold takes or renews a hold. */
@@ -91,8 +103,12 @@ export interface HistoryResult {
    * When this store or one of its peers last accepted a restore, in milliseconds since the Unix epoch, or 0.
    */
   restoredAtMs?: number | undefined;
-  /** An unsafe recovery may have lost changes of the shard up to this revision. 0 if none is known. */
+  /** An unsafe recovery or a restore may have lost changes of the shard up to this revision. 0 if none is known. */
   recoveredUpTo?: number | undefined;
+  /** True from cluster version 9 on, in which a recovery or a restore starts a new timeline. */
+  hasTimelines: boolean;
+  /** The timelines of the span in this shard. They are left out of the answer to ReadChanges. */
+  timelines: TimelineSpan[];
 }
 
 /** ChangeRecord is one change. Without `row` and `end_key`, it deletes the key. */
@@ -190,6 +206,49 @@ export interface ShardHistory {
   inherited: LogStream[];
 }
 
+/** TimelineSpan names the timeline of some keys (src/model/timeline.ts). It needs cluster version 9. */
+export interface TimelineSpan {
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  /** Chosen at random. */
+  id: number;
+  /** The shard's revision at the start of the timeline. */
+  revision: number;
+  /** Where it started. Absent if the leader's clock was not verified, and another timeline is to follow. */
+  position: ShardPosition | undefined;
+}
+
+/** ShardPosition is a position in the Raft log of the shard that had a key in one version of its range. */
+export interface ShardPosition {
+  version: number;
+  term: number;
+  index: number;
+}
+
+/** RestoredSpan is the key range of a replica from a restore, and the end of its Raft log at that time. */
+export interface RestoredSpan {
+  keyspaceId: number;
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  position: ShardPosition | undefined;
+}
+
+/** RestoredSpans is the row in which a store keeps the keys that still need a new timeline. */
+export interface RestoredSpans {
+  /** Lineage.restored_at_ms of the last restore that the store has listed. */
+  restoredAtMs: number;
+  spans: RestoredSpan[];
+}
+
+/**
+ * TimelineCommand starts a new timeline through the shard's Raft log, unless the keys of the span already have
+ * one that started after its position. It needs cluster version 9.
+ */
+export interface TimelineCommand {
+  id: number;
+  restored: RestoredSpan | undefined;
+}
+
 /** HistoryHold keeps the changes above a revision until it expires. */
 export interface HistoryHold {
   id: string;
@@ -216,6 +275,8 @@ export interface FeedCursor {
   subject: number;
   /** Adjacent spans in key order. The first starts with the feed's range, and the last ends with it. */
   spans: CursorSpan[];
+  /** The digest of the timelines of the feed's range. It is absent below cluster version 9. */
+  timeline?: number | undefined;
 }
 
 /** CursorSpan is the position of a feed in some of its keys. */
@@ -261,6 +322,9 @@ export const HistoryOp: MessageFns<HistoryOp> = {
         break;
       case 'mirror':
         MirrorCommand.encode(message.request.value, writer.uint32(82).fork()).join();
+        break;
+      case 'startTimeline':
+        ShardPosition.encode(message.request.value, writer.uint32(90).fork()).join();
         break;
     }
     return writer;
@@ -359,6 +423,14 @@ export const HistoryOp: MessageFns<HistoryOp> = {
             message.request = { $case: 'mirror', value: MirrorCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.request = { $case: 'startTimeline', value: ShardPosition.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -422,13 +494,19 @@ export const HistoryOp: MessageFns<HistoryOp> = {
         }
         break;
       }
+      case 'startTimeline': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'startTimeline', value: ShardPosition.fromPartial(object.request.value) };
+        }
+        break;
+      }
     }
     return message;
   },
 };
 
 function createBaseReadChanges(): ReadChanges {
-  return { after: 0, position: new Uint8Array(0), upTo: undefined, waitMs: 0, pageBytes: 0 };
+  return { after: 0, position: new Uint8Array(0), upTo: undefined, waitMs: 0, pageBytes: 0, timelines: undefined };
 }
 
 export const ReadChanges: MessageFns<ReadChanges> = {
@@ -447,6 +525,9 @@ export const ReadChanges: MessageFns<ReadChanges> = {
     }
     if (message.pageBytes !== 0) {
       writer.uint32(40).uint32(message.pageBytes);
+    }
+    if (message.timelines !== undefined) {
+      TimelineIds.encode(message.timelines, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -504,6 +585,14 @@ export const ReadChanges: MessageFns<ReadChanges> = {
             message.pageBytes = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.timelines = TimelineIds.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -526,6 +615,79 @@ export const ReadChanges: MessageFns<ReadChanges> = {
     message.upTo = object.upTo ?? undefined;
     message.waitMs = object.waitMs ?? 0;
     message.pageBytes = object.pageBytes ?? 0;
+    message.timelines =
+      object.timelines !== undefined && object.timelines !== null
+        ? TimelineIds.fromPartial(object.timelines)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseTimelineIds(): TimelineIds {
+  return { ids: [] };
+}
+
+export const TimelineIds: MessageFns<TimelineIds> = {
+  encode(message: TimelineIds, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.ids.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.ids) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TimelineIds {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTimelineIds();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.ids.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.ids.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TimelineIds>): TimelineIds {
+    return TimelineIds.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TimelineIds>): TimelineIds {
+    const message = createBaseTimelineIds();
+    message.ids = object.ids?.map((e) => e) || [];
     return message;
   },
 };
@@ -625,6 +787,8 @@ function createBaseHistoryResult(): HistoryResult {
     mirror: undefined,
     restoredAtMs: undefined,
     recoveredUpTo: undefined,
+    hasTimelines: false,
+    timelines: [],
   };
 }
 
@@ -671,6 +835,12 @@ export const HistoryResult: MessageFns<HistoryResult> = {
     }
     if (message.recoveredUpTo !== undefined) {
       writer.uint32(112).uint64(message.recoveredUpTo);
+    }
+    if (message.hasTimelines !== false) {
+      writer.uint32(120).bool(message.hasTimelines);
+    }
+    for (const v of message.timelines) {
+      TimelineSpan.encode(v!, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -800,6 +970,22 @@ export const HistoryResult: MessageFns<HistoryResult> = {
             message.recoveredUpTo = longToNumber(reader.uint64());
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.hasTimelines = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.timelines.push(TimelineSpan.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -832,6 +1018,8 @@ export const HistoryResult: MessageFns<HistoryResult> = {
       object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
     message.restoredAtMs = object.restoredAtMs ?? undefined;
     message.recoveredUpTo = object.recoveredUpTo ?? undefined;
+    message.hasTimelines = object.hasTimelines ?? false;
+    message.timelines = object.timelines?.map((e) => TimelineSpan.fromPartial(e)) || [];
     return message;
   },
 };
@@ -1601,6 +1789,420 @@ export const ShardHistory: MessageFns<ShardHistory> = {
   },
 };
 
+function createBaseTimelineSpan(): TimelineSpan {
+  return { startKey: new Uint8Array(0), endKey: new Uint8Array(0), id: 0, revision: 0, position: undefined };
+}
+
+export const TimelineSpan: MessageFns<TimelineSpan> = {
+  encode(message: TimelineSpan, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(18).bytes(message.endKey);
+    }
+    if (message.id !== 0) {
+      writer.uint32(24).uint64(message.id);
+    }
+    if (message.revision !== 0) {
+      writer.uint32(32).uint64(message.revision);
+    }
+    if (message.position !== undefined) {
+      ShardPosition.encode(message.position, writer.uint32(42).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TimelineSpan {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTimelineSpan();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.id = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.position = ShardPosition.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TimelineSpan>): TimelineSpan {
+    return TimelineSpan.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TimelineSpan>): TimelineSpan {
+    const message = createBaseTimelineSpan();
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.id = object.id ?? 0;
+    message.revision = object.revision ?? 0;
+    message.position =
+      object.position !== undefined && object.position !== null
+        ? ShardPosition.fromPartial(object.position)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseShardPosition(): ShardPosition {
+  return { version: 0, term: 0, index: 0 };
+}
+
+export const ShardPosition: MessageFns<ShardPosition> = {
+  encode(message: ShardPosition, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.version !== 0) {
+      writer.uint32(8).uint64(message.version);
+    }
+    if (message.term !== 0) {
+      writer.uint32(16).uint64(message.term);
+    }
+    if (message.index !== 0) {
+      writer.uint32(24).uint64(message.index);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ShardPosition {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShardPosition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.version = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.term = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ShardPosition>): ShardPosition {
+    return ShardPosition.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ShardPosition>): ShardPosition {
+    const message = createBaseShardPosition();
+    message.version = object.version ?? 0;
+    message.term = object.term ?? 0;
+    message.index = object.index ?? 0;
+    return message;
+  },
+};
+
+function createBaseRestoredSpan(): RestoredSpan {
+  return { keyspaceId: 0, startKey: new Uint8Array(0), endKey: new Uint8Array(0), position: undefined };
+}
+
+export const RestoredSpan: MessageFns<RestoredSpan> = {
+  encode(message: RestoredSpan, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceId !== 0) {
+      writer.uint32(8).uint32(message.keyspaceId);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.position !== undefined) {
+      ShardPosition.encode(message.position, writer.uint32(34).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoredSpan {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoredSpan();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.position = ShardPosition.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoredSpan>): RestoredSpan {
+    return RestoredSpan.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoredSpan>): RestoredSpan {
+    const message = createBaseRestoredSpan();
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.position =
+      object.position !== undefined && object.position !== null
+        ? ShardPosition.fromPartial(object.position)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseRestoredSpans(): RestoredSpans {
+  return { restoredAtMs: 0, spans: [] };
+}
+
+export const RestoredSpans: MessageFns<RestoredSpans> = {
+  encode(message: RestoredSpans, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoredAtMs !== 0) {
+      writer.uint32(8).uint64(message.restoredAtMs);
+    }
+    for (const v of message.spans) {
+      RestoredSpan.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoredSpans {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoredSpans();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.restoredAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.spans.push(RestoredSpan.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoredSpans>): RestoredSpans {
+    return RestoredSpans.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoredSpans>): RestoredSpans {
+    const message = createBaseRestoredSpans();
+    message.restoredAtMs = object.restoredAtMs ?? 0;
+    message.spans = object.spans?.map((e) => RestoredSpan.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTimelineCommand(): TimelineCommand {
+  return { id: 0, restored: undefined };
+}
+
+export const TimelineCommand: MessageFns<TimelineCommand> = {
+  encode(message: TimelineCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0) {
+      writer.uint32(8).uint64(message.id);
+    }
+    if (message.restored !== undefined) {
+      RestoredSpan.encode(message.restored, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TimelineCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTimelineCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.restored = RestoredSpan.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TimelineCommand>): TimelineCommand {
+    return TimelineCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TimelineCommand>): TimelineCommand {
+    const message = createBaseTimelineCommand();
+    message.id = object.id ?? 0;
+    message.restored =
+      object.restored !== undefined && object.restored !== null ? RestoredSpan.fromPartial(object.restored) : undefined;
+    return message;
+  },
+};
+
 function createBaseHistoryHold(): HistoryHold {
   return { id: '', keepAfter: 0, expiresAtMs: 0 };
 }
@@ -1827,7 +2429,7 @@ export const LogStream: MessageFns<LogStream> = {
 };
 
 function createBaseFeedCursor(): FeedCursor {
-  return { subject: 0, spans: [] };
+  return { subject: 0, spans: [], timeline: undefined };
 }
 
 export const FeedCursor: MessageFns<FeedCursor> = {
@@ -1837,6 +2439,9 @@ export const FeedCursor: MessageFns<FeedCursor> = {
     }
     for (const v of message.spans) {
       CursorSpan.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.timeline !== undefined) {
+      writer.uint32(24).uint64(message.timeline);
     }
     return writer;
   },
@@ -1870,6 +2475,14 @@ export const FeedCursor: MessageFns<FeedCursor> = {
             message.spans.push(CursorSpan.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.timeline = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1889,6 +2502,7 @@ export const FeedCursor: MessageFns<FeedCursor> = {
     const message = createBaseFeedCursor();
     message.subject = object.subject ?? 0;
     message.spans = object.spans?.map((e) => CursorSpan.fromPartial(e)) || [];
+    message.timeline = object.timeline ?? undefined;
     return message;
   },
 };

@@ -15,6 +15,8 @@ import {
   ReadSnapshotOp,
   ReadSnapshotResult,
   ShardHistory,
+  TimelineCommand,
+  TimelineSpan,
 } from './history.js';
 import { Epoch, Replica, Shard } from './meta.js';
 import { MirrorCommand, ShardMirror } from './mirror.js';
@@ -583,7 +585,9 @@ export interface AdminCommand {
     | { $case: 'expireSessions'; value: ExpireSessionsCommand }
     | { $case: 'history'; value: HistoryCommand } //
     /** Cluster version 6. */
-    | { $case: 'mirror'; value: MirrorCommand }
+    | { $case: 'mirror'; value: MirrorCommand } //
+    /** Cluster version 9. */
+    | { $case: 'timeline'; value: TimelineCommand }
     | undefined;
 }
 
@@ -715,7 +719,10 @@ export interface SessionRecord {
   timeMs: number;
   /** Session 0: how often time_ms has been set back by a repair. */
   timeEpoch: number;
-  /** Only in the row of session 2^63, which exists while the shard keeps a change log (cluster version 3). */
+  /**
+   * Only in the row of session 2^63, which exists while the shard has a change log (cluster version 3) or a
+   * timeline.
+   */
   history: ShardHistory | undefined;
   /**
    * After a merge, the low watermarks of the former shards while any is above acked_below, in key order
@@ -726,6 +733,8 @@ export interface SessionRecord {
   rollbacks: RollbackRecord[];
   /** Session 0: the mirroring state (cluster version 6). */
   mirror?: ShardMirror | undefined;
+  /** Only in the row of session 2^63: the timelines, in key order (cluster version 9). */
+  timelines: TimelineSpan[];
 }
 
 /** RollbackRecord makes a primary shard reject the commit of a transaction. */
@@ -4746,6 +4755,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'mirror':
         MirrorCommand.encode(message.command.value, writer.uint32(98).fork()).join();
         break;
+      case 'timeline':
+        TimelineCommand.encode(message.command.value, writer.uint32(106).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4843,6 +4855,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'mirror', value: MirrorCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.command = { $case: 'timeline', value: TimelineCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4918,6 +4938,12 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'mirror': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'mirror', value: MirrorCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'timeline': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'timeline', value: TimelineCommand.fromPartial(object.command.value) };
         }
         break;
       }
@@ -5651,6 +5677,7 @@ function createBaseSessionRecord(): SessionRecord {
     keyWatermarks: [],
     rollbacks: [],
     mirror: undefined,
+    timelines: [],
   };
 }
 
@@ -5729,6 +5756,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     if (message.mirror !== undefined) {
       ShardMirror.encode(message.mirror, writer.uint32(146).fork()).join();
+    }
+    for (const v of message.timelines) {
+      TimelineSpan.encode(v!, writer.uint32(154).fork()).join();
     }
     return writer;
   },
@@ -5940,6 +5970,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.mirror = ShardMirror.decode(reader, reader.uint32());
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.timelines.push(TimelineSpan.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5977,6 +6015,7 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.rollbacks = object.rollbacks?.map((e) => RollbackRecord.fromPartial(e)) || [];
     message.mirror =
       object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
+    message.timelines = object.timelines?.map((e) => TimelineSpan.fromPartial(e)) || [];
     return message;
   },
 };

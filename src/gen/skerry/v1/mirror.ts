@@ -102,6 +102,8 @@ export interface MirrorLineage {
   isPartial: boolean;
   /** Set once the source was found to have another history. */
   fork?: LineageFork | undefined;
+  /** The digest of the source's timelines. It needs cluster version 9 in both clusters. */
+  timeline?: number | undefined;
 }
 
 /** LineageMark summarizes the source's changes from the start of a lineage up to a revision. */
@@ -128,6 +130,8 @@ export interface ShardMirror {
   claimedAtMs: number;
   /** The shard's time when it stored the record. */
   recordedAtMs: number;
+  /** The shard has started a new timeline since it stored the record (cluster version 9). */
+  predatesTimeline?: boolean | undefined;
 }
 
 /** MirrorCommand takes or renews a claim unless the shard has a higher one, and stores the record if it is newer. */
@@ -592,7 +596,7 @@ export const MirrorRecord: MessageFns<MirrorRecord> = {
 };
 
 function createBaseMirrorLineage(): MirrorLineage {
-  return { upTo: 0, marks: [], isPartial: false, fork: undefined };
+  return { upTo: 0, marks: [], isPartial: false, fork: undefined, timeline: undefined };
 }
 
 export const MirrorLineage: MessageFns<MirrorLineage> = {
@@ -608,6 +612,9 @@ export const MirrorLineage: MessageFns<MirrorLineage> = {
     }
     if (message.fork !== undefined) {
       LineageFork.encode(message.fork, writer.uint32(34).fork()).join();
+    }
+    if (message.timeline !== undefined) {
+      writer.uint32(40).uint64(message.timeline);
     }
     return writer;
   },
@@ -657,6 +664,14 @@ export const MirrorLineage: MessageFns<MirrorLineage> = {
             message.fork = LineageFork.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.timeline = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -678,6 +693,7 @@ export const MirrorLineage: MessageFns<MirrorLineage> = {
     message.marks = object.marks?.map((e) => LineageMark.fromPartial(e)) || [];
     message.isPartial = object.isPartial ?? false;
     message.fork = object.fork !== undefined && object.fork !== null ? LineageFork.fromPartial(object.fork) : undefined;
+    message.timeline = object.timeline ?? undefined;
     return message;
   },
 };
@@ -829,7 +845,7 @@ export const LineageFork: MessageFns<LineageFork> = {
 };
 
 function createBaseShardMirror(): ShardMirror {
-  return { claim: undefined, record: undefined, claimedAtMs: 0, recordedAtMs: 0 };
+  return { claim: undefined, record: undefined, claimedAtMs: 0, recordedAtMs: 0, predatesTimeline: undefined };
 }
 
 export const ShardMirror: MessageFns<ShardMirror> = {
@@ -845,6 +861,9 @@ export const ShardMirror: MessageFns<ShardMirror> = {
     }
     if (message.recordedAtMs !== 0) {
       writer.uint32(32).uint64(message.recordedAtMs);
+    }
+    if (message.predatesTimeline !== undefined) {
+      writer.uint32(40).bool(message.predatesTimeline);
     }
     return writer;
   },
@@ -894,6 +913,14 @@ export const ShardMirror: MessageFns<ShardMirror> = {
             message.recordedAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.predatesTimeline = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -917,6 +944,7 @@ export const ShardMirror: MessageFns<ShardMirror> = {
       object.record !== undefined && object.record !== null ? MirrorRecord.fromPartial(object.record) : undefined;
     message.claimedAtMs = object.claimedAtMs ?? 0;
     message.recordedAtMs = object.recordedAtMs ?? 0;
+    message.predatesTimeline = object.predatesTimeline ?? undefined;
     return message;
   },
 };
