@@ -36,8 +36,9 @@ export function marksIncompleteRestore(value: Buffer, id: number): boolean {
 /** Parses a report. Returns null if the value is not one. */
 export function readBackupReport(value: Buffer): BackupReport | null {
   const { endedAtMs, problem, succeededAtMs } = parseFields(value);
-  if (typeof endedAtMs !== 'number' || (problem !== null && typeof problem !== 'string')) return null;
-  if (typeof succeededAtMs === 'number') return { endedAtMs, problem, succeededAtMs };
+  if (!isReportTime(endedAtMs) || (problem !== null && typeof problem !== 'string')) return null;
+  if (isReportTime(succeededAtMs)) return { endedAtMs, problem, succeededAtMs };
+  if (succeededAtMs !== undefined) return null;
   // The reports of earlier releases describe only the last attempt.
   return { endedAtMs, problem, succeededAtMs: problem === null ? endedAtMs : 0 };
 }
@@ -45,7 +46,15 @@ export function readBackupReport(value: Buffer): BackupReport | null {
 /** Parses a report. Returns null if the value is not one. */
 export function readArchiveReport(value: Buffer): ArchiveReport | null {
   const { archivedToMs } = parseFields(value);
-  return typeof archivedToMs === 'number' ? { archivedToMs } : null;
+  return isReportTime(archivedToMs) ? { archivedToMs } : null;
+}
+
+/** The last time that a Date can represent. */
+const timeMsMax = 8.64e15;
+
+/** Whether a field is a time that can be formatted, and whose age fits the integers of a response. */
+export function isReportTime(value: unknown): value is number {
+  return typeof value === 'number' && value >= 0 && value <= timeMsMax;
 }
 
 /** Any client may write to the metadata table, so a value that is not a JSON object just has no fields. */

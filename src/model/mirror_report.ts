@@ -1,4 +1,4 @@
-import { parseFields } from './backup_report.js';
+import { isReportTime, parseFields } from './backup_report.js';
 
 /** The progress of a standby keyspace. `cluster health` and metrics read it from the metadata table. */
 export interface MirrorReport {
@@ -17,5 +17,5 @@ export const mirrorReportPrefix = 'skerry/mirror/';
 export function readMirrorReport(value: Buffer): MirrorReport | null {
   const { keyspaceId, completeAtMs, problem } = parseFields(value);
   if (typeof keyspaceId !== 'number' || (problem !== null && typeof problem !== 'string')) return null;
-  return completeAtMs === null || typeof completeAtMs === 'number' ? { keyspaceId, completeAtMs, problem } : null;
+  return completeAtMs === null || isReportTime(completeAtMs) ? { keyspaceId, completeAtMs, problem } : null;
 }

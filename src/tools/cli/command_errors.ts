@@ -64,5 +64,6 @@ export function errorJson(error: unknown): object {
   const exitCode = chooseExitCode(error);
   const name = Object.entries(exitCodes).find(([, code]) => code === exitCode)?.[0] ?? 'failure';
   const code = error instanceof SkerryError ? error.code : name.replace(/[A-Z]/g, '_$&').toUpperCase();
-  return { error: { code, message: redactSecrets(errorMessage(error)), exitCode } };
+  const reason = error instanceof SkerryError ? error.details['reason'] : undefined;
+  return { error: { code, reason, message: redactSecrets(errorMessage(error)), exitCode } };
 }

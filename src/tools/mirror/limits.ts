@@ -14,6 +14,8 @@ export const heartbeatMs = 1_000;
 export const heartbeatMsPerShard = 10;
 /** A mirror takes over once the claim of another has not been renewed for this long. */
 export const takeoverMs = 5_000;
+/** A lineage counts as checked for this long after the mirror's last record, plus the time for closing. */
+export const checkedLineageMs: number = 2 * takeoverMs;
 /** How often an idle mirror checks for a reset. Each check opens a session and wakes the standby's shards. */
 export const idlePollMs = 10_000;
 /** The closed revisions whose time is remembered. Above this, the oldest is forgotten. */

@@ -33,7 +33,8 @@ export class MirrorRefusal extends SkerryError {
   readonly reason: RefusalReason;
 
   constructor(reason: RefusalReason, message: string) {
-    super('FAILED_PRECONDITION', message, { details: { reason } });
+    // The manual lists the failures by their reason, and the message is all that logs and reports keep.
+    super('FAILED_PRECONDITION', `${message} (${reason})`, { details: { reason } });
     this.reason = reason;
   }
 }

@@ -23,7 +23,7 @@ import {
 } from './pair_checks.js';
 import { saveReport, switchoverProblem, toReport } from './report.js';
 import { atSource, MirrorSource, type SourceOptions } from './source.js';
-import { inspect, type StandbyOptions } from './standby.js';
+import { connectStandby, inspect, type StandbyOptions } from './standby.js';
 import { verifyLineage } from './verify_lineage.js';
 
 /**
@@ -102,7 +102,7 @@ export async function rehearseSwitchover(options: StandbyOptions & SourceOptions
   const source = await MirrorSource.open(options);
   let client: KeyspaceClient | undefined;
   try {
-    client = await options.cluster.connect(options.name);
+    client = await connectStandby(options);
     const state = await inspect(client);
     await checkSwitchover(source, client, state, options.name);
     const { record } = state;
@@ -137,12 +137,12 @@ export function checkForcedPromotion({ record, isUniform }: MirrorState, name: s
 
 /** `check` also runs before the claim is taken, so that a mistaken command does not interrupt the mirror. */
 async function withClaim(
-  { cluster, name }: StandbyOptions,
+  options: StandbyOptions,
   check: (client: KeyspaceClient, state: MirrorState) => Promise<void> | void,
   run: (claim: KeyspaceClaim) => Promise<Promotion['outcome']>,
 ): Promise<Promotion> {
   for (let attempt = 1; ; attempt++) {
-    const client = await cluster.connect(name);
+    const client = await connectStandby(options);
     let claim: KeyspaceClaim | undefined;
     try {
       const state = await inspect(client);

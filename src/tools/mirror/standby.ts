@@ -26,10 +26,20 @@ export function inspect(client: KeyspaceClient, signal?: AbortSignal): Promise<M
   return client.mirror.inspect({ timeoutMs: requestTimeoutMs, signal });
 }
 
+/**
+ * A connection alone would create the keyspace `default`, without the replicas and the shards that a standby
+ * is to have. The request for its policy fails instead, and needs no further grant.
+ * @throws SkerryError KEYSPACE_NOT_FOUND
+ */
+export async function connectStandby({ cluster, name }: Omit<StandbyOptions, 'log'>): Promise<KeyspaceClient> {
+  if (name === 'default') await cluster.admin.getKeyspacePolicy(name);
+  return cluster.connect(name);
+}
+
 /** Connects to the standby, or returns null if it does not exist. */
-export async function findStandby({ cluster, name }: Omit<StandbyOptions, 'log'>): Promise<KeyspaceClient | null> {
+export async function findStandby(options: Omit<StandbyOptions, 'log'>): Promise<KeyspaceClient | null> {
   try {
-    return await cluster.connect(name);
+    return await connectStandby(options);
   } catch (error) {
     if (isDropped(error)) return null;
     throw error;
@@ -108,7 +118,7 @@ export async function resetStandby(
   let client: KeyspaceClient | undefined;
   let claim: KeyspaceClaim | undefined;
   try {
-    client = await options.cluster.connect(options.name);
+    client = await connectStandby(options);
     checkPair(source, client);
     checkHistory(source);
     const state = await inspect(client);

@@ -1,6 +1,7 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import { describePeer, isStandby } from '../../model/mirror_state.js';
 import { type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
+import { checkedLineageMs, heartbeatMsPerShard, takeoverMs } from './limits.js';
 import { readFork } from './lineage.js';
 import { describeFork, formatTime } from './pair_checks.js';
 import type { Promotion } from './promote.js';
@@ -15,6 +16,25 @@ export function classifyLineage(record: MirrorRecord | undefined): 'verified' | 
   if (record?.role !== MirrorRole.STANDBY && record?.role !== MirrorRole.PROMOTED) return null;
   if (readFork(record) !== undefined) return 'forked';
   return record.lineage?.isPartial === false ? 'verified' : 'unknown';
+}
+
+/**
+ * The lineage that a command shows. A record says only what was true at the last contact with the source, so
+ * `verified` also needs `isChecked`: the command, or a mirror that runs now, has compared the two.
+ */
+export function reportLineage(record: MirrorRecord | undefined, isChecked: boolean): ReturnType<typeof classifyLineage> | 'unchecked' {
+  const lineage = classifyLineage(record);
+  return lineage === 'verified' && !isChecked ? 'unchecked' : lineage;
+}
+
+/** Whether the state shows a check of the source: by a switchover, or by a mirror that is following it. */
+export function isLineageChecked(state: MirrorState, problem: string | null): boolean {
+  const { record, recordAgeMs, claimAgeMs, shards, hasRecoveredShard } = state;
+  if (hasRecoveredShard) return false;
+  if (record?.role === MirrorRole.PROMOTED) return record.isLossless;
+  // A mirror stores a record after every revision that it closes, and only while its check holds.
+  const isRecent = recordAgeMs < checkedLineageMs + 2 * shards * heartbeatMsPerShard;
+  return problem === null && claimAgeMs < takeoverMs && isRecent;
 }
 
 /** Whether a promotion has lost writes. Only a switchover with a verified lineage proves that it has not. */
@@ -52,7 +72,7 @@ export function listDoubts(record: MirrorRecord): string[] {
   if (fork !== undefined) doubts.push(`the keyspace has forked from its source: ${describeFork(fork)}`);
   if (classifyLineage(record) === 'unknown') {
     const cause =
-      'the source was restored, or the standby was mirrored by release 0.3.0 ' +
+      'the source was restored below cluster version 9, or the standby was mirrored by release 0.3.0 ' +
       'or while its own cluster was below version 7';
     doubts.push(`it is unknown whether the source ever went back to an older copy, because ${cause}`);
   }

@@ -77,15 +77,17 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   const first = start();
   await arrives('first');
   assertMatch(t, await run(atStandby, 'kv set own 1'), { code: 6, stderr: /read-only standby/ });
-  const status = /ROLE +standby\nPEER +keyspace orders of cluster \d+\n(.*\n){2}LAG +\d+\.\d s\nMIRROR RUNNING +yes/;
+  const status = /ROLE +standby\nPEER +keyspace orders of cluster \d+\n(.*\n){2}LAG +\d+\.\d s\nMIRROR RUNNING +yes\nLINEAGE +verified/;
   assertMatch(t, await run(atStandby, 'mirror status'), { code: 0, stdout: status });
   assertMatch(t, await run(mirrorUser, 'mirror reset'), { code: 2, stderr: /add --confirm orders/ });
   first.child.kill('SIGTERM');
   assertMatch(t, await first.exit, { code: 0, stderr: /^copying .*\n.*entries copied.*\nfollowing .*\n$/ });
-  assertMatch(t, await run(atStandby, 'mirror status'), { stdout: /MIRROR RUNNING +no/ });
+  assertMatch(t, await run(atStandby, 'mirror status'), { stdout: /MIRROR RUNNING +no\nLINEAGE +unchecked/ });
 
   for (const line of ['history off orders', 'history set orders --retain 1h']) await run(atSource, `keyspace ${line}`);
-  assertMatch(t, await start().exit, { code: 6, stderr: /no longer reaches back/ });
+  assertMatch(t, await start().exit, { code: 6, stderr: /no longer reaches back.*CURSOR_EXPIRED/ });
+  const asJson = await run(mirrorUser, 'mirror promote --dry-run --output json');
+  assertMatch(t, JSON.parse(asJson.stderr), { error: { code: 'FAILED_PRECONDITION', reason: 'CURSOR_EXPIRED' } });
   const expired = /PROBLEM +.*no longer reaches back.*skerry mirror reset/;
   assertMatch(t, await run(atStandby, 'mirror status'), { code: 0, stdout: expired }, 'the status names the cause');
   assertMatch(t, await run(mirrorUser, 'mirror reset --confirm orders'), { code: 0 });

@@ -18,13 +18,14 @@ import {
 } from '../../mirror/promote.js';
 import { readProblem } from '../../mirror/report.js';
 import { atSource, isSourceError, type SourceOptions } from '../../mirror/source.js';
-import { checkStandbyOf, inspect, resetStandby, type StandbyOptions } from '../../mirror/standby.js';
+import { checkStandbyOf, connectStandby, inspect, resetStandby, type StandbyOptions } from '../../mirror/standby.js';
 import {
   classifyDataLoss,
-  classifyLineage,
   describeLoss,
   describePromotion,
+  isLineageChecked,
   listStatusNotes,
+  reportLineage,
 } from '../../mirror/statements.js';
 import {
   commonOptions,
@@ -118,7 +119,7 @@ function withStandby<T>(
   return withCluster(command, (cluster) => use({ cluster, name: flags.keyspace, log: message }));
 }
 
-function recordView(keyspace: string, record: MirrorRecord | undefined) {
+function recordView(keyspace: string, record: MirrorRecord | undefined, isChecked: boolean) {
   const role = record?.role ?? MirrorRole.UNSPECIFIED;
   const complete = role === MirrorRole.STANDBY || role === MirrorRole.PROMOTED ? record : undefined;
   return {
@@ -130,13 +131,14 @@ function recordView(keyspace: string, record: MirrorRecord | undefined) {
     // Scripts use this to tell a switchover from a forced promotion. `dataLoss` says what was proved.
     lossless: role === MirrorRole.PROMOTED ? record?.isLossless === true : null,
     dataLoss: classifyDataLoss(record),
-    lineage: classifyLineage(record),
+    lineage: reportLineage(record, isChecked),
   };
 }
 
-function statusView(keyspace: string, { record, timeMs, claimAgeMs, isUniform, hasRecoveredShard }: MirrorState) {
+function statusView(keyspace: string, state: MirrorState, isChecked: boolean) {
+  const { record, timeMs, claimAgeMs, isUniform, hasRecoveredShard } = state;
   return {
-    ...recordView(keyspace, record),
+    ...recordView(keyspace, record, isChecked),
     lagMs: record?.role === MirrorRole.STANDBY ? Math.max(0, timeMs - record.completeAtMs) : null,
     mirrorRunning: isStandby(record) ? claimAgeMs < takeoverMs : null,
     roleChanging: !isUniform && !hasRecoveredShard,
@@ -221,11 +223,12 @@ function statusCommand(): Command {
     .addOption(keyspaceOption())
     .action((flags: MirrorFlags, command: Command) =>
       withStandby(flags, command, async (standby) => {
-        const client = await standby.cluster.connect(standby.name);
+        const client = await connectStandby(standby);
         const state = await inspect(client).finally(() => client.close());
         const problem = isStandby(state.record) ? await findProblem(standby, client.keyspaceId) : null;
         const problemColumns = problem === null ? [] : [{ title: 'PROBLEM', value: () => problem }];
-        await printOne({ ...statusView(standby.name, state), problem }, [...statusColumns, ...problemColumns]);
+        const view = statusView(standby.name, state, isLineageChecked(state, problem));
+        await printOne({ ...view, problem }, [...statusColumns, ...problemColumns]);
         for (const note of listStatusNotes(state)) message(note);
       }),
     );
@@ -253,7 +256,7 @@ const unknownSettings = 'it is unknown whether applications would miss users, ro
 /** Returns the standby's state, and what applications would miss, or null if that is unknown. */
 async function rehearse(flags: PromoteFlags, command: Command, standby: StandbyOptions) {
   if (flags.force === true) {
-    const client = await standby.cluster.connect(standby.name);
+    const client = await connectStandby(standby);
     const state = await inspect(client).finally(() => client.close());
     checkForcedPromotion(state, standby.name, flags.confirm === standby.name);
     if (state.record?.role === MirrorRole.STANDBY) message(describeLoss(state.record));
@@ -275,7 +278,8 @@ async function printDryRun(flags: PromoteFlags, command: Command): Promise<void>
   const { state, differences } = await withStandby(flags, command, (standby) => rehearse(flags, command, standby));
   const missing = differences?.map(({ problem }) => problem) ?? null;
   const none = missing === null ? 'unknown' : 'no users, roles or limits';
-  await printOne({ ...statusView(flags.keyspace, state), dryRun: true, missing }, [
+  const isChecked = flags.force !== true || isLineageChecked(state, null);
+  await printOne({ ...statusView(flags.keyspace, state, isChecked), dryRun: true, missing }, [
     ...statusColumns,
     ...(missing === null || missing.length === 0 ? [none] : missing).map((text) => ({
       title: 'MISSING',
@@ -343,7 +347,7 @@ function promoteCommand(): Command {
     .action(async (flags: PromoteFlags, command: Command) => {
       if (flags.dryRun === true) return printDryRun(flags, command).catch(suggestForce);
       const promotion = await promote(flags, command).catch(suggestForce);
-      await printOne(recordView(flags.keyspace, promotion), recordColumns);
+      await printOne(recordView(flags.keyspace, promotion, promotion.isLossless), recordColumns);
       for (const line of describePromotion(promotion, flags.keyspace)) message(line);
     });
 }

@@ -29,7 +29,9 @@ export class ModelSite {
     this.machines = machines;
     this.runtime = runtime;
     this.#connection = connection;
-    this.cluster = { admin, meta, runtime, connect: () => this.connect() };
+    const connect: BackupCluster['connect'] = (name, options) =>
+      KeyspaceClient.connect({ ...connection, ...options, keyspace: name, pinKeyspace: true });
+    this.cluster = { admin, meta, runtime, connect };
     this.#close = () => [admin, meta].forEach((client) => client.close());
   }
 
@@ -93,11 +95,13 @@ export class ModelSite {
     });
   }
 
-  async rollBack(): Promise<void> {
+  /** With a name, the servers accept the restore. */
+  async rollBack(acceptRestore?: string): Promise<void> {
     const all = [...this.machines.placements, ...this.machines.stores];
     for (const machine of all) machine.kill();
     for (const restore of this.#snapshot) restore();
     for (const machine of all) {
+      machine.acceptRestore = acceptRestore;
       machine.boot();
       await machine.booted();
     }
