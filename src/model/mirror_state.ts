@@ -1,9 +1,4 @@
-import {
-  type MirrorClaim,
-  type MirrorPeer,
-  type MirrorRecord,
-  MirrorRole,
-} from '../gen/skerry/v1/mirror.js';
+import { type MirrorClaim, type MirrorPeer, type MirrorRecord, MirrorRole } from '../gen/skerry/v1/mirror.js';
 
 /** What stores and mirrors must agree on about the state in mirror.proto. */
 

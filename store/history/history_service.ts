@@ -16,7 +16,13 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
-import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges, type ShardPosition } from '../../src/gen/skerry/v1/history.js';
+import {
+  type HistoryCommand,
+  HistoryOp,
+  HistoryResult,
+  type ReadChanges,
+  type ShardPosition,
+} from '../../src/gen/skerry/v1/history.js';
 import type { ProposalOutcome } from '../../src/consensus/host/host.js';
 import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
@@ -223,7 +229,9 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
   /** A restored replica serves nothing of its history until it is on a new timeline (INV-74). */
   #checkRestore({ request }: HistoryRequest, machine: ShardStateMachine): TypedError | null {
     const mustWait = request.$case !== 'startTimeline' && this.#hasTimelines();
-    return mustWait && this.#options.restored.awaitsTimeline(machine) ? serverIsBusy('restore', busyRetryAfterMs) : null;
+    return mustWait && this.#options.restored.awaitsTimeline(machine)
+      ? serverIsBusy('restore', busyRetryAfterMs)
+      : null;
   }
 
   /** Below cluster version 9, only this store knows that its replica has gone back. */
@@ -244,7 +252,11 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     } else {
       if (!clock.isVerified) this.#unverifiedStarts.add(machine);
       const value = { id: randomInt(runtime, 1, timelineIdEnd), restored };
-      proposeAdmin(group, { $case: 'timeline', value }, whenApplied(call, () => this.#respond(call, op)));
+      proposeAdmin(
+        group,
+        { $case: 'timeline', value },
+        whenApplied(call, () => this.#respond(call, op)),
+      );
     }
   }
 
@@ -481,7 +493,11 @@ function checkHoldId(id: string): TypedError | null {
 }
 
 /** Returns the error if the shard's log does not continue what a reader has received. */
-function checkLog(machine: ShardStateMachine, span: KeySpan, { after, timelines: known }: ReadChanges): TypedError | null {
+function checkLog(
+  machine: ShardStateMachine,
+  span: KeySpan,
+  { after, timelines: known }: ReadChanges,
+): TypedError | null {
   const { shardId } = machine;
   const { history } = machine.state;
   const timelines = clipTimelines(machine.state.timelines, span);

@@ -56,7 +56,8 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   // Load the sessions of all shards in one scan instead of one scan per shard.
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
-  if (lostRows !== null) await markLostReplicas(engine, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
+  if (lostRows !== null)
+    await markLostReplicas(engine, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];

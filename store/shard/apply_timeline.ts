@@ -32,8 +32,8 @@ export function applyTimeline(target: TimelineTarget, { id, restored }: Timeline
 }
 
 /**
- * Puts all keys of a shard on a new timeline. Their log is served only from the current revision on. That also
- * stops the readers that know no timelines, if the caller has raised the revision above the lost ones.
+ * Puts all keys of a shard on a new timeline. Their log is served only from the current revision on. That
+ * also stops the readers that know no timelines, if the caller has raised the revision above the lost ones.
  */
 export function startTimeline(
   { shard: { startKey, endKey }, state }: Omit<TimelineTarget, 'applied'>,

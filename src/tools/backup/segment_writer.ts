@@ -42,7 +42,9 @@ export class SegmentWriter {
     // This comes before the closed revision, which a restored shard may reject as too far ahead.
     if (this.#position.timeline !== undefined && this.#position.timeline !== (timeline ?? originalTimeline)) {
       const details = { reason: cursorExpiredReason };
-      throw new SkerryError('FAILED_PRECONDITION', 'the keyspace went through a restore or a shard recovery', { details });
+      throw new SkerryError('FAILED_PRECONDITION', 'the keyspace went through a restore or a shard recovery', {
+        details,
+      });
     }
     const last = cutAt(await history.closeRevision({ atLeast: after, ...timeout }), timeline, this.#runtime);
     // The names of the chunks depend on where the segment ends, so they stay in memory until that is known.

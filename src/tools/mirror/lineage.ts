@@ -68,7 +68,12 @@ export async function startLineage(log: SourceLog, upTo: number, isPartial: bool
   const timeline = log.timeline ?? undefined;
   let [low, high] = [Math.min(log.availableAfter, upTo), upTo];
   for (let after = low; ; after = low + Math.floor((high - low) / 2)) {
-    let lineage: MirrorLineage = { upTo: after, marks: [{ revision: after, bytes: 0, digest: 0 }], isPartial, timeline };
+    let lineage: MirrorLineage = {
+      upTo: after,
+      marks: [{ revision: after, bytes: 0, digest: 0 }],
+      isPartial,
+      timeline,
+    };
     for await (const batch of log.read(after, upTo)) {
       lineage = extendLineage(lineage, batch);
       if (lastMark(lineage).bytes > lineageCheckBytes && lineage.upTo < high) break;

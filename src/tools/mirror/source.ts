@@ -94,7 +94,9 @@ export class MirrorSource {
 
   /** Whether a restore or an unsafe recovery may have lost writes that a standby has. */
   mayHaveLostWritesOf(record: MirrorRecord): boolean {
-    return this.hasLeftTimelineOf(record) || this.hasUndatedRestore(record) || this.#state.recoveredUpTo > record.cursor;
+    return (
+      this.hasLeftTimelineOf(record) || this.hasUndatedRestore(record) || this.#state.recoveredUpTo > record.cursor
+    );
   }
 
   /** Closes a revision that covers every acknowledged write, and returns it. */

@@ -22,7 +22,10 @@ export function classifyLineage(record: MirrorRecord | undefined): 'verified' | 
  * The lineage that a command shows. A record says only what was true at the last contact with the source, so
  * `verified` also needs `isChecked`: the command, or a mirror that runs now, has compared the two.
  */
-export function reportLineage(record: MirrorRecord | undefined, isChecked: boolean): ReturnType<typeof classifyLineage> | 'unchecked' {
+export function reportLineage(
+  record: MirrorRecord | undefined,
+  isChecked: boolean,
+): ReturnType<typeof classifyLineage> | 'unchecked' {
   const lineage = classifyLineage(record);
   return lineage === 'verified' && !isChecked ? 'unchecked' : lineage;
 }

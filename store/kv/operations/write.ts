@@ -66,7 +66,8 @@ function checkRestore(
 ): TypedError | null {
   if (command.mirror === undefined) return null;
   const { mirror } = machine.state;
-  if (!restored.awaitsTimeline(machine)) return mirror?.predatesTimeline === true ? mirrorError('fenced', mirror) : null;
+  if (!restored.awaitsTimeline(machine))
+    return mirror?.predatesTimeline === true ? mirrorError('fenced', mirror) : null;
   const lack = findVersionLack(clusterVersion.current, timelineVersion, 'mirroring into a restored store');
   return lack === null ? serverIsBusy('restore', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
 }

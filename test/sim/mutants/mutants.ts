@@ -450,7 +450,7 @@ export const simMutants: readonly SimMutant[] = [
     name: 'resumed-snapshot-stays-torn',
     area: 'history',
     file: 'src/client/core/history/change_feed.js',
-    find: 'position = yield* this.#alignSpans(position);',
+    find: 'position = yield* this.#alignSpans(position, timelines);',
     replace: '',
     about: 'an ordered feed that is resumed during its initial entries leaves half a transaction in its copy',
     foundBy: { seed: 3, focus: 'history', steps: 120 },

@@ -48,7 +48,8 @@ for (const archiver of ['runs through', 'starts after'] as const) {
     const backups = await readAllManifests(target);
     const windows = await findWindows(target, backups);
     t.equal(mergeWindows(windows).length, 2, 'no backup is rolled forward across the restore');
-    const plan = (point: Parameters<typeof planPointInTime>[3]) => planPointInTime(target, backups, keyspace, point, String);
+    const plan = (point: Parameters<typeof planPointInTime>[3]) =>
+      planPointInTime(target, backups, keyspace, point, String);
     const restore = async (point: Parameters<typeof plan>[0]): Promise<string[]> => {
       const entries = await clock.resolve(restoreAndList(cluster, target, await plan(point)));
       return entries.map((line) => line.slice(0, line.indexOf('=')));
@@ -58,10 +59,15 @@ for (const archiver of ['runs through', 'starts after'] as const) {
     t.strictSame(await restore({ revision: last.revision }), ['kept', 'lost'], 'the lost writes stay available');
 
     // A restore with clocks that are behind repeats revisions, which then prove nothing.
-    const segment = must(await readSegment(target, id, must((await listSegments(target, id)).at(-1), 'bounds')), 'a segment');
+    const segment = must(
+      await readSegment(target, id, must((await listSegments(target, id)).at(-1), 'bounds')),
+      'a segment',
+    );
     const cut = { ...segment.cut, timeline: 0 };
     const writer = new SegmentWriter(target, id, cluster.runtime, cut);
-    await assertRejects(t, clock.resolve(site.with(({ history }) => writer.catchUp(history))), { details: { reason: 'CURSOR_EXPIRED' } });
+    await assertRejects(t, clock.resolve(site.with(({ history }) => writer.catchUp(history))), {
+      details: { reason: 'CURSOR_EXPIRED' },
+    });
     await writeSegment(target, id, { ...segment, cut });
     await assertRejects(t, plan('latest'), /from before and after a restore/);
   });

@@ -77,7 +77,8 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   const first = start();
   await arrives('first');
   assertMatch(t, await run(atStandby, 'kv set own 1'), { code: 6, stderr: /read-only standby/ });
-  const status = /ROLE +standby\nPEER +keyspace orders of cluster \d+\n(.*\n){2}LAG +\d+\.\d s\nMIRROR RUNNING +yes\nLINEAGE +verified/;
+  const status =
+    /ROLE +standby\nPEER +keyspace orders of cluster \d+\n(.*\n){2}LAG +\d+\.\d s\nMIRROR RUNNING +yes\nLINEAGE +verified/;
   assertMatch(t, await run(atStandby, 'mirror status'), { code: 0, stdout: status });
   assertMatch(t, await run(mirrorUser, 'mirror reset'), { code: 2, stderr: /add --confirm orders/ });
   first.child.kill('SIGTERM');

@@ -17,8 +17,12 @@ t.test('a standby named default is created like any other, and only by a mirror'
   const findSourceClusterId = (): Promise<number> => Promise.resolve(source.cluster.admin.clusterId);
   await clock.resolve(runMirror({ ...options, replicas: 1, findSourceClusterId, signal: stopping.signal }));
   const replicas = (): number[] =>
-    standby.machines.running().flatMap(({ store }) =>
-      [...store.replicas.machines()].flatMap(({ shard, state }) => (state.mirror === null ? [] : [shard.replicas.length])),
-    );
+    standby.machines
+      .running()
+      .flatMap(({ store }) =>
+        [...store.replicas.machines()].flatMap(({ shard, state }) =>
+          state.mirror === null ? [] : [shard.replicas.length],
+        ),
+      );
   t.strictSame(replicas(), [1, 1], "it has the source's two shards, with one replica each");
 });

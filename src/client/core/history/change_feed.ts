@@ -76,7 +76,9 @@ export class ChangeFeed {
     const { runtime } = this.#core;
     const expected = this.#position?.timeline ?? null;
     // The timelines come first, so that everything that the feed reads is at least as new as they are.
-    const timelines = await this.#retry(() => KnownTimelines.find(this.#core, this.#request.selection, expected, this.#limits));
+    const timelines = await this.#retry(() =>
+      KnownTimelines.find(this.#core, this.#request.selection, expected, this.#limits),
+    );
     let position: FeedPosition | null = this.#position;
     let isStarting = position?.snapshotFrom !== null;
     if (position === null) position = await this.#retry(() => this.#startNow());
@@ -116,13 +118,17 @@ export class ChangeFeed {
   }
 
   /** Yields the changes that bring all spans to one revision, and returns that position. */
-  async *#alignSpans(start: FeedPosition, timelines: KnownTimelines): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+  async *#alignSpans(
+    start: FeedPosition,
+    timelines: KnownTimelines,
+  ): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
     // A cursor with many spans keeps only lower bounds of their revisions, so the shards are asked.
     const upTo = Math.max(await this.#retry(() => this.#checkHistory()), ...start.spans.map(({ after }) => after));
     const reader = this.#openReader(start, timelines, upTo);
     const position = (): FeedPosition => ({ spans: reader.positions, snapshotFrom: null });
     for await (const { changes } of reader.batches()) {
-      if (changes.length > 0) yield { changes, cursor: this.#cursors.encode(position(), timelines.digest), isInitial: true };
+      if (changes.length > 0)
+        yield { changes, cursor: this.#cursors.encode(position(), timelines.digest), isInitial: true };
     }
     return position();
   }
@@ -152,7 +158,10 @@ export class ChangeFeed {
   }
 
   /** Yields the existing entries, and returns the position from which the changes follow. */
-  async *#initialEntries(start: FeedPosition, timelines: KnownTimelines): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+  async *#initialEntries(
+    start: FeedPosition,
+    timelines: KnownTimelines,
+  ): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
     const { selection } = this.#request;
     await this.#retry(() => this.#checkHistory());
     let position = start;

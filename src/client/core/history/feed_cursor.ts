@@ -46,7 +46,11 @@ export class CursorCodec {
         encoded.push({ startKey: at === 0 ? noKey : (group[0]?.startKey ?? noKey), after });
     }
     if (snapshotFrom !== null) encoded.push({ startKey: spans.length === 0 ? noKey : snapshotFrom });
-    const content = encodeGenerated(FeedCursor, { subject: this.#subject, spans: encoded, timeline: timeline ?? undefined });
+    const content = encodeGenerated(FeedCursor, {
+      subject: this.#subject,
+      spans: encoded,
+      timeline: timeline ?? undefined,
+    });
     // A truncated cursor could otherwise be valid, and would skip changes.
     const checksum = Buffer.alloc(checksumBytes);
     checksum.writeUInt32BE(crc32(content));
@@ -58,7 +62,8 @@ export class CursorCodec {
     const { startKey, endKey } = this.#selection;
     if (typeof text !== 'string') throw malformedCursorError();
     const revision = parseRevision(text);
-    if (revision !== null) return { spans: [{ startKey, endKey, after: revision }], snapshotFrom: null, timeline: null };
+    if (revision !== null)
+      return { spans: [{ startKey, endKey, after: revision }], snapshotFrom: null, timeline: null };
     const cursor = parse(text);
     if (cursor.subject !== this.#subject) {
       const message = 'the cursor belongs to another cluster, keyspace or key range: start again from a snapshot';

@@ -101,7 +101,11 @@ export function isTransient(error: unknown): boolean {
 }
 
 /** Waits for unavailable shards, for up to `timeoutMs`, which may be Infinity. */
-export async function retryTransient<T>({ runtime }: ClientCore, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+export async function retryTransient<T>(
+  { runtime }: ClientCore,
+  timeoutMs: number,
+  work: () => Promise<T>,
+): Promise<T> {
   const endMs = runtime.nowMs() + timeoutMs;
   for (;;) {
     try {

@@ -9,7 +9,15 @@ import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import { type HistoryCallLimits, callShards, highest, noKey, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
+import {
+  type HistoryCallLimits,
+  callShards,
+  highest,
+  noKey,
+  readTimeline,
+  retryTransient,
+  wholeKeyspace,
+} from './history_calls.js';
 import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
@@ -162,7 +170,15 @@ export class KeyspaceHistory {
     const limits = { time: { timeoutMs: Math.min(timeoutMs, historyTimeoutMsDefault), endMs: Infinity }, signal };
     const timelines = await retryTransient(core, timeoutMs, () => KnownTimelines.find(core, span, timeline, limits));
     const positions = [{ startKey, endKey, after }];
-    yield* new ChangeReader(core, { positions, prefix: noKey, timelines, isOrdered: true, upTo, timeoutMs, signal }).batches();
+    yield* new ChangeReader(core, {
+      positions,
+      prefix: noKey,
+      timelines,
+      isOrdered: true,
+      upTo,
+      timeoutMs,
+      signal,
+    }).batches();
   }
 
   /** @internal Returns the encoded keys of a range of user keys. @throws SkerryError if it is empty */

@@ -143,14 +143,20 @@ t.test('after a restore, cursors survive a late store, failovers, splits, merges
     }
     await follow(idle, 'a', low);
     const listed = must(added.store, 'a store').replicas.machines();
-    t.ok([...listed].every(({ state }) => state.timelines.length > 0), 'snapshots carry the timelines');
+    t.ok(
+      [...listed].every(({ state }) => state.timelines.length > 0),
+      'snapshots carry the timelines',
+    );
   }),
 );
 
 t.test('a restored follower makes its leader start one timeline', (t) =>
   run(t, async ({ world, stores, boot, timeline }) => {
     const leaders = world.shardIds().map((shardId) => world.leaderOf(shardId));
-    const follower = must(stores.find((machine) => !leaders.includes(machine)), 'a store that leads nothing');
+    const follower = must(
+      stores.find((machine) => !leaders.includes(machine)),
+      'a store that leads nothing',
+    );
     follower.kill();
     follower.acceptRestore = 'monday';
     await boot([follower]);

@@ -486,7 +486,7 @@ class GetResponse(_message.Message):
     def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., tag: _Optional[int] = ...) -> None: ...
 
 class HistoryOp(_message.Message):
-    __slots__ = ("start_key", "end_key", "prefix", "status", "close", "read", "set_retention", "hold", "release", "mirror")
+    __slots__ = ("start_key", "end_key", "prefix", "status", "close", "read", "set_retention", "hold", "release", "mirror", "start_timeline")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
@@ -497,6 +497,7 @@ class HistoryOp(_message.Message):
     HOLD_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
+    START_TIMELINE_FIELD_NUMBER: _ClassVar[int]
     start_key: bytes
     end_key: bytes
     prefix: bytes
@@ -507,10 +508,11 @@ class HistoryOp(_message.Message):
     hold: TakeHold
     release: str
     mirror: MirrorCommand
-    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., status: _Optional[bool] = ..., close: _Optional[int] = ..., read: _Optional[_Union[ReadChanges, _Mapping]] = ..., set_retention: _Optional[int] = ..., hold: _Optional[_Union[TakeHold, _Mapping]] = ..., release: _Optional[str] = ..., mirror: _Optional[_Union[MirrorCommand, _Mapping]] = ...) -> None: ...
+    start_timeline: ShardPosition
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., status: _Optional[bool] = ..., close: _Optional[int] = ..., read: _Optional[_Union[ReadChanges, _Mapping]] = ..., set_retention: _Optional[int] = ..., hold: _Optional[_Union[TakeHold, _Mapping]] = ..., release: _Optional[str] = ..., mirror: _Optional[_Union[MirrorCommand, _Mapping]] = ..., start_timeline: _Optional[_Union[ShardPosition, _Mapping]] = ...) -> None: ...
 
 class HistoryResult(_message.Message):
-    __slots__ = ("shard_id", "end_key", "revision", "time_ms", "log_from", "retain_ms", "holds", "changes", "resolved", "position", "more", "mirror", "restored_at_ms", "recovered_up_to")
+    __slots__ = ("shard_id", "end_key", "revision", "time_ms", "log_from", "retain_ms", "holds", "changes", "resolved", "position", "more", "mirror", "restored_at_ms", "recovered_up_to", "has_timelines", "timelines")
     SHARD_ID_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -525,6 +527,8 @@ class HistoryResult(_message.Message):
     MIRROR_FIELD_NUMBER: _ClassVar[int]
     RESTORED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     RECOVERED_UP_TO_FIELD_NUMBER: _ClassVar[int]
+    HAS_TIMELINES_FIELD_NUMBER: _ClassVar[int]
+    TIMELINES_FIELD_NUMBER: _ClassVar[int]
     shard_id: int
     end_key: bytes
     revision: int
@@ -539,7 +543,9 @@ class HistoryResult(_message.Message):
     mirror: ShardMirror
     restored_at_ms: int
     recovered_up_to: int
-    def __init__(self, shard_id: _Optional[int] = ..., end_key: _Optional[bytes] = ..., revision: _Optional[int] = ..., time_ms: _Optional[int] = ..., log_from: _Optional[int] = ..., retain_ms: _Optional[int] = ..., holds: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[ChangeRecord, _Mapping]]] = ..., resolved: _Optional[int] = ..., position: _Optional[bytes] = ..., more: _Optional[bool] = ..., mirror: _Optional[_Union[ShardMirror, _Mapping]] = ..., restored_at_ms: _Optional[int] = ..., recovered_up_to: _Optional[int] = ...) -> None: ...
+    has_timelines: bool
+    timelines: _containers.RepeatedCompositeFieldContainer[TimelineSpan]
+    def __init__(self, shard_id: _Optional[int] = ..., end_key: _Optional[bytes] = ..., revision: _Optional[int] = ..., time_ms: _Optional[int] = ..., log_from: _Optional[int] = ..., retain_ms: _Optional[int] = ..., holds: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[ChangeRecord, _Mapping]]] = ..., resolved: _Optional[int] = ..., position: _Optional[bytes] = ..., more: _Optional[bool] = ..., mirror: _Optional[_Union[ShardMirror, _Mapping]] = ..., restored_at_ms: _Optional[int] = ..., recovered_up_to: _Optional[int] = ..., has_timelines: _Optional[bool] = ..., timelines: _Optional[_Iterable[_Union[TimelineSpan, _Mapping]]] = ...) -> None: ...
 
 class InvalidArgument(_message.Message):
     __slots__ = ("field", "reason")
@@ -752,16 +758,18 @@ class MirrorCommand(_message.Message):
     def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., record: _Optional[_Union[MirrorRecord, _Mapping]] = ..., release: _Optional[bool] = ...) -> None: ...
 
 class MirrorLineage(_message.Message):
-    __slots__ = ("up_to", "marks", "is_partial", "fork")
+    __slots__ = ("up_to", "marks", "is_partial", "fork", "timeline")
     UP_TO_FIELD_NUMBER: _ClassVar[int]
     MARKS_FIELD_NUMBER: _ClassVar[int]
     IS_PARTIAL_FIELD_NUMBER: _ClassVar[int]
     FORK_FIELD_NUMBER: _ClassVar[int]
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
     up_to: int
     marks: _containers.RepeatedCompositeFieldContainer[LineageMark]
     is_partial: bool
     fork: LineageFork
-    def __init__(self, up_to: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[LineageMark, _Mapping]]] = ..., is_partial: _Optional[bool] = ..., fork: _Optional[_Union[LineageFork, _Mapping]] = ...) -> None: ...
+    timeline: int
+    def __init__(self, up_to: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[LineageMark, _Mapping]]] = ..., is_partial: _Optional[bool] = ..., fork: _Optional[_Union[LineageFork, _Mapping]] = ..., timeline: _Optional[int] = ...) -> None: ...
 
 class MirrorPeer(_message.Message):
     __slots__ = ("cluster_id", "keyspace_id", "name", "placement")
@@ -894,18 +902,20 @@ class PrepareStep(_message.Message):
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., clock: _Optional[int] = ..., lifetime_ms: _Optional[int] = ...) -> None: ...
 
 class ReadChanges(_message.Message):
-    __slots__ = ("after", "position", "up_to", "wait_ms", "page_bytes")
+    __slots__ = ("after", "position", "up_to", "wait_ms", "page_bytes", "timelines")
     AFTER_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     UP_TO_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TIMELINES_FIELD_NUMBER: _ClassVar[int]
     after: int
     position: bytes
     up_to: int
     wait_ms: int
     page_bytes: int
-    def __init__(self, after: _Optional[int] = ..., position: _Optional[bytes] = ..., up_to: _Optional[int] = ..., wait_ms: _Optional[int] = ..., page_bytes: _Optional[int] = ...) -> None: ...
+    timelines: TimelineIds
+    def __init__(self, after: _Optional[int] = ..., position: _Optional[bytes] = ..., up_to: _Optional[int] = ..., wait_ms: _Optional[int] = ..., page_bytes: _Optional[int] = ..., timelines: _Optional[_Union[TimelineIds, _Mapping]] = ...) -> None: ...
 
 class ReadSnapshotOp(_message.Message):
     __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only")
@@ -1122,22 +1132,34 @@ class Shard(_message.Message):
     def __init__(self, shard_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., epoch: _Optional[_Union[Epoch, _Mapping]] = ..., replicas: _Optional[_Iterable[_Union[Replica, _Mapping]]] = ..., merge: _Optional[_Union[MergeState, _Mapping]] = ...) -> None: ...
 
 class ShardMirror(_message.Message):
-    __slots__ = ("claim", "record", "claimed_at_ms", "recorded_at_ms")
+    __slots__ = ("claim", "record", "claimed_at_ms", "recorded_at_ms", "predates_timeline")
     CLAIM_FIELD_NUMBER: _ClassVar[int]
     RECORD_FIELD_NUMBER: _ClassVar[int]
     CLAIMED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     RECORDED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    PREDATES_TIMELINE_FIELD_NUMBER: _ClassVar[int]
     claim: MirrorClaim
     record: MirrorRecord
     claimed_at_ms: int
     recorded_at_ms: int
-    def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., record: _Optional[_Union[MirrorRecord, _Mapping]] = ..., claimed_at_ms: _Optional[int] = ..., recorded_at_ms: _Optional[int] = ...) -> None: ...
+    predates_timeline: bool
+    def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., record: _Optional[_Union[MirrorRecord, _Mapping]] = ..., claimed_at_ms: _Optional[int] = ..., recorded_at_ms: _Optional[int] = ..., predates_timeline: _Optional[bool] = ...) -> None: ...
 
 class ShardNotFound(_message.Message):
     __slots__ = ("shard_id",)
     SHARD_ID_FIELD_NUMBER: _ClassVar[int]
     shard_id: int
     def __init__(self, shard_id: _Optional[int] = ...) -> None: ...
+
+class ShardPosition(_message.Message):
+    __slots__ = ("version", "term", "index")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    version: int
+    term: int
+    index: int
+    def __init__(self, version: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
 
 class ShardRoute(_message.Message):
     __slots__ = ("shard", "leader_replica_id", "leader_store_id", "term")
@@ -1224,6 +1246,26 @@ class TakeHold(_message.Message):
     ttl_ms: int
     keep_after: int
     def __init__(self, id: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., keep_after: _Optional[int] = ...) -> None: ...
+
+class TimelineIds(_message.Message):
+    __slots__ = ("ids",)
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, ids: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class TimelineSpan(_message.Message):
+    __slots__ = ("start_key", "end_key", "id", "revision", "position")
+    START_KEY_FIELD_NUMBER: _ClassVar[int]
+    END_KEY_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    start_key: bytes
+    end_key: bytes
+    id: int
+    revision: int
+    position: ShardPosition
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., id: _Optional[int] = ..., revision: _Optional[int] = ..., position: _Optional[_Union[ShardPosition, _Mapping]] = ...) -> None: ...
 
 class TransactionId(_message.Message):
     __slots__ = ("session_id", "number")
