@@ -65,5 +65,6 @@ export function errorJson(error: unknown): object {
   const name = Object.entries(exitCodes).find(([, code]) => code === exitCode)?.[0] ?? 'failure';
   const code = error instanceof SkerryError ? error.code : name.replace(/[A-Z]/g, '_$&').toUpperCase();
   const reason = error instanceof SkerryError ? error.details['reason'] : undefined;
-  return { error: { code, reason, message: redactSecrets(errorMessage(error)), exitCode } };
+  const described = { code, message: redactSecrets(errorMessage(error)), exitCode };
+  return { error: reason === undefined ? described : { ...described, reason } };
 }
