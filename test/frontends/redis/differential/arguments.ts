@@ -64,6 +64,14 @@ function run(wordsFor: (name: string, at: number) => readonly string[]): Argumen
  * of `timeStepMs`, so that the replies of two servers can be rounded to the same value.
  */
 export const timeStepMs = 10_000_000;
+
+/**
+ * A reply is such a multiple, or one plus or minus the current time. Two servers never reply at the same
+ * time, so the point at which the rounding flips is kept 20 minutes away from all three.
+ */
+const roundingShift = Math.abs((Date.now() % timeStepMs) / timeStepMs - 0.5) < 0.125 ? 0.75 : 0.5;
+export const toTimeSteps = (ms: number): number => Math.floor(ms / timeStepMs + roundingShift);
+
 function time(unitMs: number, fromMs: number): ArgumentKind {
   return {
     usual: ({ random, next }) => String((fromMs + (random.int(1, 9) * 1_000 + next()) * timeStepMs) / unitMs),

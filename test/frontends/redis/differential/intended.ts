@@ -1,5 +1,5 @@
 import { expiresAtMsMax } from '../../../../src/base/limits.js';
-import { timeStepMs } from './arguments.js';
+import { toTimeSteps } from './arguments.js';
 import { ambiguous, type Mode } from './episodes.js';
 import type { Command } from './resp_client.js';
 
@@ -22,7 +22,7 @@ const is = ([name = '']: Command, names: RegExp): boolean => names.test(name.toU
 
 /** The replies of EXPIRETIME, PEXPIRETIME and TTL for a key that expires at the latest possible time. */
 function latestExpiries(): string[] {
-  const steps = Math.round((expiresAtMsMax - Date.now()) / timeStepMs);
+  const steps = toTimeSteps(expiresAtMsMax - Date.now());
   return [`:${expiresAtMsMax / 1_000}`, `:${expiresAtMsMax}`, `:about ${steps}`, `:about ${steps + 1}`];
 }
 

@@ -1,4 +1,4 @@
-import { timeStepMs } from './arguments.js';
+import { toTimeSteps } from './arguments.js';
 import { type Command, formatReply, isError, type RespValue } from './resp_client.js';
 
 /** Removes from a reply what Redis leaves unspecified: orders, random choices, and times. */
@@ -27,7 +27,7 @@ const mapItems = (reply: RespValue, change: (item: RespValue, at: number) => Res
 function roundedTime(unitMs: number): Normalizer {
   return (reply) => {
     const time = Number(reply.text);
-    return time < 0 ? reply : { ...reply, text: `about ${Math.round((time * unitMs) / timeStepMs)}` };
+    return time < 0 ? reply : { ...reply, text: `about ${toTimeSteps(time * unitMs)}` };
   };
 }
 
