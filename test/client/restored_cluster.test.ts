@@ -123,14 +123,23 @@ await world.test(t, 'the handler of a lost claim is aborted, and the message is 
   await consumer.stop();
 });
 
-await world.test(t, 'the client of a lost keyspace is told that it does not exist', async (t) => {
+await world.test(t, 'the client of a lost keyspace never uses the next keyspace with its id', async (t) => {
   const restore = takeSnapshot();
-  while (cluster.convergenceProblem() !== null) await world.pass(100);
-  const admin = await cluster.admin();
-  await admin.createKeyspace('lost', { shards: 1 });
-  admin.close();
+  const create = async (name: string): Promise<number> => {
+    while (cluster.convergenceProblem() !== null) await world.pass(100);
+    const admin = await cluster.admin();
+    const { keyspaceId } = await admin.createKeyspace(name, { shards: 1 });
+    admin.close();
+    return keyspaceId;
+  };
+  const lostId = await create('lost');
   await using kv = await connect({ ...world.options(), keyspace: 'lost' });
   await kv.set('key', 1);
   restore();
   await assertRejects(t, kv.get('key'), { code: 'KEYSPACE_NOT_FOUND' });
+  t.equal(await create('other'), lostId);
+  await world.pass(5_000);
+  await assertRejects(t, kv.set('key', 2), { code: 'KEYSPACE_NOT_FOUND' });
+  await create('lost');
+  t.equal((await kv.get('key')).value, null, 'it moves to a new keyspace with its name');
 });

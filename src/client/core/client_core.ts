@@ -60,6 +60,8 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly runtime: Runtime;
   /** True if placement's last response said that the keyspace does not exist. */
   isDropped = false;
+  /** True once the keyspace is known not to exist. Its id may return for another one, after a restore. */
+  isRetired = false;
   /** Called each time placement reports that the keyspace does not exist. */
   onDropped: () => void = () => undefined;
   readonly #placement: PlacementClient;
@@ -102,6 +104,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#pool = new StorePool(placement.clusterId, this.#router, options);
     placement.watchRoutes(keyspace.keyspaceId, options.listedShards === Infinity ? undefined : options.listedShards, {
       changed: ({ routes, stores, initialDone, onDemand }) => {
+        if (this.isRetired) return;
         this.#learn({ routes, stores });
         if (initialDone) this.#router.isOnDemand = onDemand === true;
         this.isDropped = false;
@@ -127,6 +130,16 @@ export class ClientCore implements RouterPort, TransactionPort {
   #markDropped(): void {
     this.isDropped = true;
     this.onDropped();
+  }
+
+  /** Fails all unfinished and later operations, but keeps asking placement about the keyspace. */
+  retire(): void {
+    if (this.isRetired || this.#closed) return;
+    this.isRetired = this.isDropped = true;
+    this.#router.close(
+      'KEYSPACE_NOT_FOUND',
+      `no keyspace ${JSON.stringify(this.keyspace.name)}; the keyspace was dropped`,
+    );
   }
 
   /** Returns the keyspace that now has the name of this one. @throws SkerryError KEYSPACE_NOT_FOUND */

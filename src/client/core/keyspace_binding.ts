@@ -65,12 +65,13 @@ export class KeyspaceBinding {
     try {
       const { keyspaceId } = await dropped.findKeyspaceByName();
       // A placement member that is behind may deny a keyspace that was just created.
-      if (keyspaceId === dropped.keyspace.keyspaceId) return;
+      if (keyspaceId === dropped.keyspace.keyspaceId && !dropped.isRetired) return;
       core = await ClientCore.connect(this.#options);
     } catch (error) {
       // The waiting operations run on the old core, which fails them with the error that applies.
-      if (error instanceof SkerryError) return;
-      throw error;
+      if (!(error instanceof SkerryError)) throw error;
+      if (error.code === 'KEYSPACE_NOT_FOUND') dropped.retire();
+      return;
     }
     if (this.#isClosed) {
       core.close();
