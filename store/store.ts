@@ -186,6 +186,10 @@ export class Store {
     });
   }
 
+  get acceptsRestore(): boolean {
+    return this.#parts.lineage.acceptsRestore;
+  }
+
   get clusterVersion(): ClusterVersion {
     return this.#parts.clusterVersion.current;
   }

@@ -229,14 +229,14 @@ export async function handleIntroduction(
 
 function describeReplacement(memberId: number): string {
   const steps = 'then member add HOST:PORT, and start it with --join and an empty directory';
-  return `Restore the latest directory, or replace the member: run skerry placement member remove ${memberId}, ${steps}`;
+  return `replace the member: run skerry placement member remove ${memberId}, ${steps}`;
 }
 
 function directoryMismatchError(memberId: number): TypedError {
   return failedPrecondition(
     'DIRECTORY_MISMATCH',
     `placement member ${memberId} has already run with a different data directory; ` +
-      `starting with this directory could lose acknowledged writes. ${describeReplacement(memberId)}`,
+      `starting with this directory could lose acknowledged writes. Restore the latest directory, or ${describeReplacement(memberId)}`,
   );
 }
 
@@ -251,8 +251,8 @@ export function describeContradiction(memberId: number, { message }: Error): str
 export function copiedMemberError(memberId: number, evidence: string): MemberDirectoryError {
   return new MemberDirectoryError(
     `the data directory of placement member ${memberId} is an old copy or a clone: ${evidence}, so using it could ` +
-      `lose acknowledged writes. If the original still runs, delete this directory. ${describeReplacement(memberId)}. ` +
-      'If no majority of the members has its latest directory, run skerry recover placement; if the stores were ' +
-      'restored too, start them with --accept-restore NAME (docs/recovery.md)',
+      'lose acknowledged writes. Put the latest directory back if it exists. Otherwise run skerry recover placement ' +
+      `or, if a majority of the members still runs, ${describeReplacement(memberId)}. If the stores were restored ` +
+      'too, start them with --accept-restore NAME (docs/recovery.md)',
   );
 }

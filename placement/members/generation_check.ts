@@ -19,7 +19,7 @@ import { callOnce } from './member_connections.js';
 export interface GenerationCheckOptions {
   readonly runtime: Runtime;
   readonly memberId: number;
-  readonly lineage: Pick<LineageTracker, 'check'>;
+  readonly lineage: Pick<LineageTracker, 'check' | 'ownRestore' | 'refuseDespiteRestore'>;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
@@ -68,7 +68,7 @@ export class GenerationCheck {
 
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
-    if ((await Promise.all(this.#askStores())).includes(true)) return false;
+    if ((await Promise.all(this.#askStores(this.#options.lineage.ownRestore.isNew))).includes(true)) return false;
     this.#isStarting = !this.#doMostConfirm();
     return true;
   }
@@ -131,8 +131,9 @@ export class GenerationCheck {
 
   /**
    * Asks the stores that do not report, in rotation. A result is true if its store has a later generation.
+   * `isRestore` says that this member is starting from an accepted copy.
    */
-  #askStores(): Promise<boolean>[] {
+  #askStores(isRestore = false): Promise<boolean>[] {
     const { runtime, dialStore, state, memberId, lineage } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
     const from = this.#cursor < silent.length ? this.#cursor : 0;
@@ -148,6 +149,10 @@ export class GenerationCheck {
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
       const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
+      // The copy would overwrite the store's newer keyspaces and users, which a recovery of placement keeps.
+      if (isRestore && witnessed !== undefined && reply.acceptsRestore !== true) {
+        lineage.refuseDespiteRestore(witnessed, `store ${storeId} was not restored, and has seen a later state`);
+      }
       if (lineage.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
       return false;
     });

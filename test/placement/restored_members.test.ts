@@ -85,6 +85,29 @@ furtherTest(t, 'a store that an old copy of placement does not know exposes it, 
   t.strictSame([added.state, added.storeId], ['running', 4]);
 });
 
+for (const isStoreRestored of [false, true]) {
+  const outcome = isStoreRestored ? 'runs with restored stores' : 'is refused by intact stores';
+  t.test(`an old copy of a member that has accept_restore ${outcome}`, async (t) => {
+    const { clock, cluster, member, refused, copy, restore } = await start(t, 1);
+    const old = copy(cluster.placements);
+    await clock.advance(witnessedMs);
+    restore(old);
+    for (const store of isStoreRestored ? cluster.stores : []) {
+      store.kill();
+      store.acceptRestore = 'monday';
+      store.boot();
+    }
+    await clock.advance(3_000);
+    member(0).acceptRestore = 'monday';
+    member(0).boot();
+    await clock.resolve(member(0).booted());
+    // A real member makes this check before it serves.
+    void must(member(0).member, 'a member').generationCheck.start();
+    await clock.advance(witnessedMs);
+    t.equal(refused.size, isStoreRestored ? 0 : 1);
+  });
+}
+
 t.test('a client that outlives a restore which no server notices shares its session with no other', async (t) => {
   const { cluster, connect, refused, copy, restore, bootAll, writeAndRead } = await start(t, 1);
   for (const machine of cluster.machines) machine.kill();

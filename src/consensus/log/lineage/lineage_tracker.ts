@@ -196,11 +196,15 @@ export class LineageTracker {
   noteDeferred(rival: Lineage): void {
     const previous = this.#rival;
     this.#rival = rival;
-    if (previous === null || this.isRefused) return;
+    if (previous === null) return;
     const isAlive = currentRunId(rival) === currentRunId(previous) && rival.sequence > previous.sequence;
-    if (isAlive && judgeLineage({ ...this.present(), restoredAtMs: rival.restoredAtMs }, rival) === 'copy') {
-      this.#refuse('the original is still running');
-    }
+    if (isAlive) this.refuseDespiteRestore(rival, 'the original is still running');
+  }
+
+  /** Fails if a record shows that this directory is a copy, even if an administrator has accepted it. */
+  refuseDespiteRestore(witnessed: Lineage, evidence: string): void {
+    const presented = { ...this.present(), restoredAtMs: witnessed.restoredAtMs };
+    if (!this.isRefused && judgeLineage(presented, witnessed) === 'copy') this.#refuse(evidence);
   }
 
   /** Ends the start of a server that has been refused. @throws the result of `copyError` */
