@@ -168,7 +168,10 @@ export class Systems implements AsyncDisposable {
   /** Starts a Go client of the Redis protocol. In cluster mode, it routes each command by its slot. */
   async startRedisClient(system: 'redis' | 'redis-cluster', port: number): Promise<LoadGenerator> {
     const client = new Redis(port, '127.0.0.1');
-    this.#cleanups.push(() => Promise.resolve(void client.disconnect()));
+    this.#cleanups.push(() => {
+      client.disconnect();
+      return Promise.resolve();
+    });
     const reader = readerOf((key) => client.getBuffer(key));
     return this.#own(startGoGenerator(system, [`127.0.0.1:${port}`], reader));
   }
