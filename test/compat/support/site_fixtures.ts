@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { credentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 import { Caller, incrementOf } from '../../frontends/gateway/support.js';
 import { ended } from '../../tools/cli/support/run_skerry.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
@@ -98,7 +99,13 @@ export const lineageFixture: Fixture = {
     );
     same(lineage, 'verified');
     assert.ok(peer);
-    return async ({ command }) =>
-      assertContains(await command.json('mirror status --keyspace following'), { lineage, peer });
+    return async ({ command, root }) => {
+      const status = await pollCommand('the claim of the stopped mirror expires', async () => {
+        const found = await command.json<{ mirrorRunning: unknown }>('mirror status --keyspace following');
+        return found.mirrorRunning === false ? found : null;
+      });
+      // The current command says `unchecked` for an intact lineage that no mirror is checking.
+      assertContains(status, { lineage: root === packageRoot ? 'unchecked' : lineage, peer });
+    };
   },
 };
