@@ -13,6 +13,7 @@
  *   7  the lineage of a standby, and the address of its peer
  *   8  placement drops a large keyspace with several commands
  *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
+ *  10  policies for ranges of keys
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -33,7 +34,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 9 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 10 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
