@@ -313,6 +313,15 @@ export const sizeCountMsMax = 100;
  */
 export const expiryPageRowsMax = 256;
 export const expiryPauseMs = 20;
+/** Once removal is this many milliseconds behind the expiries, it no longer pauses, and its pages grow. */
+export const expiryLagMsMax = 2_000;
+/**
+ * Such a page has this many rows for each one that writes have added since the previous page. An entry with a
+ * long TTL is visited twice, and the rest of the factor shrinks the backlog.
+ */
+export const expiryCatchUpFactor = 3;
+/** The rows of the largest such page. A store applies fewer writes than this between two pages. */
+export const expiryCatchUpRowsMax = 16_384;
 /**
  * An entry's index rows are spaced by about its TTL divided by this number. More index rows use more disk
  * space.

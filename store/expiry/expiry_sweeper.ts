@@ -15,7 +15,15 @@ import type { Group } from '../../src/consensus/host/host.js';
 import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
 import { readExpiresAtMs, isExpired } from '../../src/net/wire/row_codec.js';
-import { expiryCheckMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
+import {
+  expiryCatchUpFactor,
+  expiryCatchUpRowsMax,
+  expiryCheckMs,
+  expiryLagMsMax,
+  expiryPageRowsMax,
+  expiryPauseMs,
+  fetchBytesMax,
+} from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { proposeWrite } from '../shard/own_proposals.js';
@@ -43,10 +51,14 @@ interface DueEntry {
  * own, outside the Raft log (INV-50), and no write waits for that. Only the clock is replicated. It does not
  * advance in an idle shard, so the leader proposes an empty write to advance it.
  *
- * Each round scans the due index rows of the TTL index (ttl_index.ts) in small pages with a pause after each,
- * so that a million entries expiring together do not delay requests. An entry that was renewed gets a new
- * index row. An index row is kept for the next round if the shard's clock is behind, or if the entry is
- * locked or has just been written.
+ * Each round scans the due index rows of the TTL index (ttl_index.ts) in pages. An entry that was renewed
+ * gets a new index row. An index row is kept for the next round if the shard's clock is behind, or if the
+ * entry is locked or has just been written.
+ *
+ * The backlog sets the pace. Normally the pages are small, with a pause after each. Once the rows are
+ * overdue, there are no pauses, and each page has more rows than writes have added since the previous one.
+ * The removal thus outruns any rate of writes, however long a page waits for the event loop and the engine.
+ * Without such writes the pages stay small, so a million entries expiring together do not delay requests.
  *
  * While nothing is due, a check only compares two numbers.
  */
@@ -98,8 +110,10 @@ export class ExpirySweeper {
     const { runtime, replicas } = this.#options;
     const { start, end } = ttlIndexRange(fromSecond, ttlIndexEndSecond);
     const limits = { limit: expiryPageRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0 };
+    const roundBeganMs = runtime.nowMs();
     for (let next: Buffer | null = start; next !== null && this.#timer !== null;) {
       const beganMs = runtime.nowMs();
+      const { writtenRows } = replicas.ttlIndex;
       const page = await replicas.engine.scan({ start: next, end, ...limits, reverse: false });
       const due = page.rows.flatMap(({ key: indexKey }) => {
         const key = ttlKeyToDataKey(indexKey);
@@ -107,11 +121,16 @@ export class ExpirySweeper {
         return second <= nowSecond ? [{ indexKey, second, key, name: overlayKey(key) }] : [];
       });
       await this.#advanceClocks(due);
-      await this.#processDue(due);
+      const hasProgressed = await this.#processDue(due);
       const later = page.rows[due.length];
       if (later !== undefined) replicas.ttlIndex.scanFrom(ttlKeyToSecond(later.key));
       next = later === undefined ? nextStart(page) : null;
-      if (next !== null) await sleep(runtime, Math.max(expiryPauseMs, runtime.nowMs() - beganMs));
+      const lagMs = (nowSecond - (due.at(-1)?.second ?? nowSecond)) * 1000 + runtime.nowMs() - roundBeganMs;
+      // Rows that must be kept, such as those of a quarantined replica, are no reason to hurry.
+      const isBehind = hasProgressed && lagMs > expiryLagMsMax;
+      const catchUpRows = isBehind ? expiryCatchUpFactor * (replicas.ttlIndex.writtenRows - writtenRows) : 0;
+      limits.limit = Math.min(expiryPageRowsMax + catchUpRows, expiryCatchUpRowsMax);
+      if (next !== null && !isBehind) await sleep(runtime, Math.max(expiryPauseMs, runtime.nowMs() - beganMs));
     }
   }
 
@@ -130,7 +149,8 @@ export class ExpirySweeper {
     await Promise.all([...groups].map((group) => new Promise((done) => proposeWrite(group, [], done))));
   }
 
-  async #processDue(due: readonly DueEntry[]): Promise<void> {
+  /** Returns whether any of the index rows was deleted. */
+  async #processDue(due: readonly DueEntry[]): Promise<boolean> {
     const { runtime, replicas } = this.#options;
     const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
     for (const { key, name } of due) {
@@ -150,7 +170,9 @@ export class ExpirySweeper {
         // A renewed entry may have two index rows.
         if (this.#processEntry(one, row, unchanged, batch)) rows.set(one.name, null);
       }
-      if (batch.count > 0) await replicas.engine.write(batch);
+      if (batch.count === 0) return false;
+      await replicas.engine.write(batch);
+      return true;
     } finally {
       for (const keys of unchanged.values()) keys.close();
     }

@@ -27,6 +27,8 @@ export class TtlIndex {
    * so that the first round scans all index rows.
    */
   earliestSecond = 0;
+  /** The index rows that writes have added since the start. The sweeper sets its pace by them. */
+  writtenRows = 0;
 
   /**
    * Adds an index row for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It
@@ -67,6 +69,7 @@ export class TtlIndexer implements ChangeListener {
     if (hasEarlierEntry) return;
     const { state } = this.#shard;
     state.noteExpiry();
+    this.#index.writtenRows++;
     this.#index.add(batch, change.key, expiresAtMs, expiresAtMs - state.clock.timeUs / 1000);
   }
 }

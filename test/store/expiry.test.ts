@@ -202,6 +202,28 @@ t.test('mass expiry is swept in small pages with pauses, outside the Raft log', 
   await world.close();
 });
 
+t.test('the removal keeps up with the writes on a store that is slow to serve it', async (t) => {
+  const world = await StoreWorld.start(1);
+  await world.create(world.shard(1, [1]));
+  const { store, runtime } = world.store(1);
+  const { engine } = store.replicas;
+  const getMany = engine.getMany.bind(engine);
+  engine.getMany = (keys, bytesMax) => getMany(keys, bytesMax).finally(() => sleep(runtime, 200));
+  const perSecond = 10 * expiryPageRowsMax;
+  let written = 0;
+  while (written < 16 * perSecond) {
+    await world.write(
+      1,
+      Array.from({ length: expiryPageRowsMax }, () => setFor(`${written++}`, 1_000)),
+    );
+    await world.clock.advance(100);
+  }
+  const left = written - store.expiry.removed;
+  t.ok(left < 6 * perSecond, `${left} of ${written} entries are left`);
+  await world.clock.until(() => store.expiry.removed === written, 'all entries are removed');
+  await world.close();
+});
+
 t.test('a store that lost its TTL index to corruption rebuilds it', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 20_000), set('b', 'v')]);
