@@ -114,8 +114,8 @@ export interface EngineBatch {
   delete(key: Buffer): void;
   /**
    * Deletes [start, end) at this position in the batch, atomically with the other operations. An empty `end`
-   * means unbounded. It is cheap, but a batch with a range of more than deleteRangePointsMax keys is written
-   * twice (batch_applier.ts), so keep bulk writes out of such a batch.
+   * means unbounded. It is cheap, but a batch with a range of many keys or bytes is written twice
+   * (batch_applier.ts), so keep bulk writes out of such a batch.
    */
   deleteRange(start: Buffer, end: Buffer): void;
 }

@@ -37,6 +37,8 @@ export const mergedBatchBytesMax = 4 * 1024 * 1024;
  * but slows every later read of the range until it is compacted away.
  */
 export const deleteRangePointsMax = 1_000;
+/** The same limit in bytes. RocksDB knows the bytes that a range tombstone frees, but not those of a key. */
+export const deleteRangePointBytesMax = 4 * 1024 * 1024;
 /** The maximum bytes of values read for a page of truncated values. It matches the largest ordinary page. */
 export const cutPageBytesMax = 16 * 1024 * 1024;
 /** A view reads slices of about this size, and buffers at most two beyond the page that it returned. */
@@ -138,6 +140,8 @@ export const reclaimFillBytes = 4 * 1024 * 1024;
 export const reclaimHeadroomBytes = 96 * 1024 * 1024;
 /** The number of level 0 files at which RocksDB compacts them regardless of their size. */
 export const reclaimFlushesMax = 4;
+/** While space is not scarce, it is reclaimed once about this many bytes were deleted. */
+export const reclaimDeletedBytesMin = 32 * 1024 * 1024;
 /** While space is not scarce, only one in this many requests reclaims space. A store makes one every 5 s. */
 export const reclaimCooldownCalls = 12;
 

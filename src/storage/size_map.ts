@@ -125,6 +125,8 @@ const middleShareMax = 0.65;
  * A counted range without writes costs nothing. The buckets outlast a restart (saved_sizes.ts).
  */
 export class SizeMap {
+  /** An estimate of the bytes of all rows that were deleted, individually or in ranges. */
+  deletedBytes = 0;
   #buckets: Bucket[];
   readonly #source: SizeSource;
   readonly #budget: CountBudget;
@@ -195,8 +197,12 @@ export class SizeMap {
 
   noteDelete(key: Buffer): void {
     this.#writes++;
-    if (this.#trackedSince !== null) this.#findBucket(key).deletedKeys++;
-    else if (this.#shouldSample()) this.#findBucket(key).deletedKeys += sizeSampleStride;
+    const isTracked = this.#trackedSince !== null;
+    if (!isTracked && !this.#shouldSample()) return;
+    const bucket = this.#findBucket(key);
+    const weight = isTracked ? 1 : sizeSampleStride;
+    bucket.deletedKeys += weight;
+    this.deletedBytes += weight * estimateRowBytes(bucket);
   }
 
   /** Records that [start, end) was deleted, or was loaded with `content`. An empty `end` means unbounded. */
@@ -209,7 +215,8 @@ export class SizeMap {
     this.#writes++;
     const { start: from } = must(this.#buckets[first], 'a bucket');
     const exact = { keys: content.keys, bytes: content.bytes, writesAtCount: this.#writes };
-    this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), ...exact });
+    const replaced = this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), ...exact });
+    for (const bucket of replaced) this.deletedBytes += estimateBytes(bucket);
   }
 
   estimate(start: Buffer, end: Buffer, thorough = false): RangeSize {
@@ -416,6 +423,10 @@ export class SizeMap {
 
 function estimateKeys(bucket: Bucket): number {
   return Math.max(0, bucket.keys + bucket.addedKeys - bucket.deletedKeys);
+}
+
+function estimateRowBytes({ keys, addedKeys, bytes, addedBytes }: Bucket): number {
+  return keys + addedKeys === 0 ? 0 : Math.max(0, bytes + addedBytes) / (keys + addedKeys);
 }
 
 function estimateBytes(bucket: Bucket): number {

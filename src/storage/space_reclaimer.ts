@@ -1,8 +1,9 @@
-import { reclaimCooldownCalls, reclaimFlushesMax, reclaimHeadroomBytes } from './limits.js';
+import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimFlushesMax, reclaimHeadroomBytes } from './limits.js';
 import type { BatchApplier } from './rocksdb/batch_applier.js';
 import type { Database } from './rocksdb/rocksdb_binding.js';
 
 type FlushableDatabase = Pick<Database, 'prepareFlush' | 'compactionState'>;
+type Deletions = Pick<BatchApplier, 'largeRanges' | 'deletedBytes'>;
 
 /**
  * Reclaims the disk space of deleted rows.
@@ -14,23 +15,26 @@ type FlushableDatabase = Pick<Database, 'prepareFlush' | 'compactionState'>;
  *
  * - When space is scarce, it flushes after any delete, and repeats until level 0 is compacted. RocksDB
  *   compacts level 0 at four files at the latest.
- * - Otherwise it flushes only after large range deletes, and at a limited rate. RocksDB compacts large
- *   deletions immediately, and the rest together with later files.
+ * - Otherwise it flushes at a limited rate. It flushes once after a large range delete, which RocksDB
+ *   compacts immediately if it frees enough. After many bytes were deleted in any way, it repeats until
+ *   level 0 is compacted, because the few tombstones of large values would never fill a write buffer.
  */
 export class SpaceReclaimer {
   readonly #db: FlushableDatabase;
-  readonly #applier: Pick<BatchApplier, 'largeRanges'>;
+  readonly #applier: Deletions;
   readonly #freeBytes: () => number;
   /** Runs the next step of the flush in progress, or is null. */
   #continueFlush: (() => boolean) | null = null;
   /** The flushes that may still be forced so that level 0 is compacted. */
   #flushesLeft = 0;
-  /** The value of applier.largeRanges when the last flush for large ranges began. */
+  /** The value of applier.largeRanges when the last flush began. */
   #seenRanges = 0;
-  /** The requests that must pass before the next flush for large ranges. */
+  /** The value of applier.deletedBytes when it last caused flushes. */
+  #seenBytes = 0;
+  /** The requests that must pass before the next flush while space is not scarce. */
   #cooldownCalls = 0;
 
-  constructor(db: FlushableDatabase, applier: Pick<BatchApplier, 'largeRanges'>, freeBytes: () => number) {
+  constructor(db: FlushableDatabase, applier: Deletions, freeBytes: () => number) {
     this.#db = db;
     this.#applier = applier;
     this.#freeBytes = freeBytes;
@@ -49,18 +53,17 @@ export class SpaceReclaimer {
     const { isBusy, bufferedDeletes, level0Files } = this.#db.compactionState();
     // The work in progress may be enough, and another flush could stall writes.
     if (isBusy) return false;
-    const { largeRanges } = this.#applier;
-    if (!isSpaceLow) {
-      if (largeRanges === this.#seenRanges || this.#cooldownCalls > 0) return false;
-      this.#seenRanges = largeRanges;
-      this.#cooldownCalls = reclaimCooldownCalls;
-      return true;
-    }
+    const { largeRanges, deletedBytes } = this.#applier;
+    const hasDeletedMuch = deletedBytes - this.#seenBytes >= reclaimDeletedBytesMin;
+    if (hasDeletedMuch) this.#seenBytes = deletedBytes;
     // This count covers range deletes too, because each also writes a point delete (batch_applier.ts).
-    if (bufferedDeletes > 0) this.#flushesLeft = reclaimFlushesMax;
-    else if (level0Files === 0) this.#flushesLeft = 0;
-    if (this.#flushesLeft === 0) return false;
-    this.#flushesLeft--;
+    if (hasDeletedMuch || (isSpaceLow && bufferedDeletes > 0)) this.#flushesLeft = reclaimFlushesMax;
+    if (bufferedDeletes === 0 && level0Files === 0) this.#flushesLeft = 0;
+    const isWanted = this.#flushesLeft > 0 || (!isSpaceLow && largeRanges !== this.#seenRanges);
+    if (!isWanted || (!isSpaceLow && this.#cooldownCalls > 0)) return false;
+    this.#seenRanges = largeRanges;
+    this.#cooldownCalls = reclaimCooldownCalls;
+    this.#flushesLeft = Math.max(0, this.#flushesLeft - 1);
     return true;
   }
 }

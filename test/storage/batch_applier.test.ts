@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { BatchApplier } from '../../src/storage/rocksdb/batch_applier.js';
 import type { Database } from '../../src/storage/rocksdb/rocksdb_binding.js';
-import { deleteRangePointsMax } from '../../src/storage/limits.js';
+import { deleteRangePointBytesMax, deleteRangePointsMax } from '../../src/storage/limits.js';
 import { OpBatch, RowSlabs } from '../../src/storage/op_batch.js';
 import { EmptySpans } from '../../src/storage/empty_spans.js';
 import { RangeReader, toSizeSource } from '../../src/storage/rocksdb/rocksdb_reader.js';
@@ -166,6 +166,24 @@ void t.test('small range deletes are written atomically with the rest of their b
     t.equal(rowsOf(db).length, count);
     applierOf(crashingAt(1, db)).writeWithRanges(batch.packed);
     t.equal(rowsOf(db).length, 1 + deleteRangePointsMax);
+    await db.close();
+  });
+});
+
+void t.test('a range of few keys but many bytes is deleted with a range tombstone', async (t) => {
+  await withDirectory(async (path) => {
+    const db = await open(path);
+    const applier = applierOf(db);
+    for (let i = 0; i < 8; i++) applier.put(key(i), Buffer.alloc(deleteRangePointBytesMax / 4));
+    applier.flush(false);
+    const largeRangesAfterDeleting = (end: number): number => {
+      const batch = newBatch();
+      batch.deleteRange(key(0), key(end));
+      applier.writeWithRanges(batch.packed);
+      return applier.largeRanges;
+    };
+    t.strictSame([2, 8].map(largeRangesAfterDeleting), [0, 1]);
+    t.strictSame(rowsOf(db), []);
     await db.close();
   });
 });

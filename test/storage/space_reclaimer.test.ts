@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import type { Engine } from '../../src/storage/engine.js';
-import { reclaimCooldownCalls, reclaimHeadroomBytes } from '../../src/storage/limits.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine.js';
+import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimHeadroomBytes } from '../../src/storage/limits.js';
 import { readCompactionState } from '../../src/storage/rocksdb/compaction_state.js';
 import { flushByFilling } from '../../src/storage/rocksdb/nxtedition_flush.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
@@ -40,8 +40,8 @@ async function filled(test: Test): Promise<Engine> {
 }
 
 /** Calls reclaimSpace() as a store does until the space is free. If it never is, the test times out. */
-async function reclaimed(engine: Engine): Promise<void> {
-  while ((await engine.diskBytes()) > (rows * value.length) / 4) await engine.reclaimSpace(true);
+async function reclaimed(engine: Engine, isSpaceLow = true): Promise<void> {
+  while ((await engine.diskBytes()) > (rows * value.length) / 4) await engine.reclaimSpace(isSpaceLow);
 }
 
 t.test('the space of point-deleted rows is reclaimed without further writes', async (t) => {
@@ -61,6 +61,28 @@ t.test('the space of a deleted range is reclaimed, and later writes are kept', a
   await engine.write(batch);
   await reclaimed(engine);
   t.equal((await engine.getMany([keyOf(7)]))[0]?.toString(), 'later');
+});
+
+t.test('the space of a few large values is reclaimed although the disk is not full', async (t) => {
+  const deletions: Record<string, (batch: EngineBatch) => void> = {
+    'as a range': (batch) => batch.deleteRange(keyOf(0), keyOf(rows)),
+    'as many small ranges': (batch) => {
+      for (let i = 0; i < rows; i += 4) batch.deleteRange(keyOf(i), keyOf(i + 4));
+    },
+    'one by one, as expired entries are': (batch) => {
+      for (let i = 0; i < rows; i++) batch.delete(keyOf(i));
+    },
+  };
+  for (const [name, addDeletion] of Object.entries(deletions)) {
+    await t.test(name, async (t) => {
+      const engine = await filled(t);
+      const batch = engine.newBatch();
+      addDeletion(batch);
+      await engine.write(batch);
+      await reclaimed(engine, false);
+      t.equal((await engine.getMany([keyOf(1)]))[0], null);
+    });
+  }
 });
 
 t.test('each flush adds a file to level 0, even if nothing was written', async (t) => {
@@ -84,7 +106,7 @@ class CountingDatabase {
   flushes = 0;
   runningFlushes = 0;
   freeBytes = 1 << 30;
-  readonly applier = { largeRanges: 0 };
+  readonly applier = { largeRanges: 0, deletedBytes: 0 };
   readonly #reclaimer = new SpaceReclaimer(
     {
       prepareFlush: () =>
@@ -141,6 +163,19 @@ t.test('large range deletes force a flush at a limited rate even if space is not
     flushes.reduce((sum, n) => sum + n),
     1,
   );
+  t.end();
+});
+
+t.test('many deleted bytes force flushes at a limited rate until level 0 is compacted', (t) => {
+  const db = new CountingDatabase();
+  const reclaimForOneCooldown = (): number =>
+    Array.from({ length: reclaimCooldownCalls }, () => db.reclaim(false)).reduce((sum, n) => sum + n);
+  db.level0 = 2;
+  db.deletes = 1;
+  db.applier.deletedBytes = reclaimDeletedBytesMin - 1;
+  t.equal(reclaimForOneCooldown(), 0);
+  db.applier.deletedBytes++;
+  t.strictSame(Array.from({ length: 4 }, reclaimForOneCooldown), [1, 1, 0, 0]);
   t.end();
 });
 

@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.js';
 import { inRange } from '../../model/encoded_key.js';
 import { toErrorCode, type Database, type DatabaseBatch } from './rocksdb_binding.js';
 import type { EmptySpans } from '../empty_spans.js';
-import { deleteRangePointsMax, mergedBatchBytesMax } from '../limits.js';
+import { deleteRangePointBytesMax, deleteRangePointsMax, mergedBatchBytesMax } from '../limits.js';
 import { deleteRangeOp, putOp, visitAll, visitNewest } from '../op_batch.js';
 import { redoKey, rowBounds } from '../keys.js';
 import { RangeReader } from './rocksdb_reader.js';
@@ -15,8 +15,8 @@ import type { SizeMap } from '../size_map.js';
  * Batches without range deletes are merged until flush(). A batch with deleteRange is written separately,
  * because neither binding can put a range tombstone into a batch:
  *
- * - If every range has at most deleteRangePointsMax keys, those keys are read and deleted individually in the
- *   same native batch, which is one atomic write.
+ * - If every range has few keys and few bytes, those keys are read and deleted individually in the same
+ *   native batch, which is one atomic write.
  * - Otherwise the batch is written with a redo record, in three steps:
  *
  *       1. The whole batch is stored as the value of the redo key, in one atomic write.
@@ -53,6 +53,11 @@ export class BatchApplier {
    */
   get dirty(): boolean {
     return this.#batchBytes > 0;
+  }
+
+  /** An estimate of the bytes of all rows that were deleted since the engine was opened. */
+  get deletedBytes(): number {
+    return this.#sizes.deletedBytes;
   }
 
   /** True once the merged batch is large enough to be flushed. */
@@ -140,13 +145,13 @@ export class BatchApplier {
   }
 
   /**
-   * Returns the keys in [start, end). Returns null if there are more than deleteRangePointsMax, if some are
+   * Returns the keys in [start, end). Returns null if the range has too many keys or bytes, if some rows are
    * corrupt, or if skipping tombstones takes too long. A range tombstone handles all of these cases.
    */
   #listKeys(start: Buffer, end: Buffer): Buffer[] | null {
-    const limits = { limit: deleteRangePointsMax, maxBytes: Infinity };
+    const limits = { limit: deleteRangePointsMax, maxBytes: deleteRangePointBytesMax };
     try {
-      const { rows, next } = this.#reader.read({ start, end, ...limits, reverse: false, valueBytesMax: 0 });
+      const { rows, next } = this.#reader.read({ start, end, ...limits, reverse: false });
       return next === null ? rows.map(({ key }) => key) : null;
     } catch (error) {
       if (toErrorCode(error) !== 'corruption') throw error;
