@@ -7,11 +7,12 @@ import type { ServerProcess } from '../src/tools/local_cluster/server_process.js
 import { BenchCluster, pause } from './support/bench_cluster.js';
 import { changeRepeatedly } from './support/changes.js';
 import { loadFigures, keepOutstanding, keepRate } from './support/drive.js';
+import { ExpiringLoad } from './support/expiring_load.js';
 import { rssBytes } from './support/process_meters.js';
 import { scrape } from './support/prometheus_text.js';
 import type { Report } from './support/report.js';
 import { Trend } from './support/trend.js';
-import { workload } from './support/workload.js';
+import { UsageError, workload } from './support/workload.js';
 
 const specs = {
   minutes: { kind: 'number', about: 'duration in minutes', default: 15, min: 0.1, max: 10_000 },
@@ -21,9 +22,12 @@ const specs = {
   sample: { kind: 'number', about: 'seconds between memory and disk samples', default: 2, min: 0.1, max: 600 },
   changes: { kind: 'number', about: 'seconds between cluster changes; 0 disables them', default: 0, min: 0, max: 600 },
   clients: { kind: 'integer', about: 'operations in flight at the peak rate', default: 256, min: 1, max: 65_536 },
+  stores: { kind: 'integer', about: 'stores', default: 3, min: 1, max: 16 },
   shards: { kind: 'integer', about: 'shards', default: 64, min: 1, max: 16_384 },
   keys: { kind: 'integer', about: 'distinct keys', default: 20_000, min: 1, max: 100_000_000 },
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 0, max: 1_048_576 },
+  ttl: { kind: 'number', about: 'seconds until new entries expire; 0 uses --keys', default: 0, min: 0, max: 3_600 },
+  batch: { kind: 'integer', about: 'entries per operation with --ttl', default: 100, min: 1, max: 1_000 },
 } as const;
 
 const mib = 2 ** 20;
@@ -33,25 +37,38 @@ const mib = 2 ** 20;
  * reports latency and memory per window, and the growth per minute of resident memory, heap and disk usage.
  * Growth excludes the first third of the run, during which caches and logs fill. `--changes 20` also splits,
  * moves and merges shards and kills stores during the run. Every failed operation is reported with its error.
+ *
+ * With `--ttl 10`, each operation instead writes a batch of new entries that expire after 10 seconds. The
+ * report then includes the backlog of entries that have expired but are not removed yet.
  */
 export const run = workload('soak', specs, async (options, report) => {
-  await using cluster = await BenchCluster.start();
+  // The stores count the removed entries only since their start.
+  if (options.ttl > 0 && options.changes > 0) throw new UsageError('--ttl cannot be combined with --changes');
+  await using cluster = await BenchCluster.start({ stores: options.stores });
   // Add a store that replicas can move to.
   if (options.changes > 0) await cluster.local.addStore();
   await cluster.createKeyspace({ shards: options.shards });
   const client = await cluster.connect();
   const prng = new Prng(1);
   const value = randomBytes(options.value);
+  const expiring = options.ttl > 0 ? new ExpiringLoad(client, options.ttl * 1_000, options.batch, value) : null;
   const operate = (): Promise<unknown> => {
+    if (expiring !== null) return expiring.write();
     const key = `user${prng.int(0, options.keys - 1)}`;
     return prng.chance(0.5) ? client.set(key, value) : client.get(key);
   };
-  await keepOutstanding(options.clients, 3, operate);
-  const peak = await keepOutstanding(options.clients, 10, operate);
-  const rate = options.rate > 0 ? options.rate : (peak.done / peak.seconds) * options.share;
-  console.log(`${Math.round(peak.done / peak.seconds)} operations/s sustained; continuing at ${Math.round(rate)}`);
+  let { rate } = options;
+  if (rate > 0) {
+    await keepOutstanding(1, 3, operate);
+  } else {
+    // The warm-up outlasts the TTL, so that the peak includes the cost of removing entries.
+    await keepOutstanding(options.clients, 3 + 1.5 * options.ttl, operate);
+    const peak = await keepOutstanding(options.clients, 10 + options.ttl, operate);
+    rate = (peak.done / peak.seconds) * options.share;
+    console.log(`${Math.round(peak.done / peak.seconds)} operations/s sustained; continuing at ${Math.round(rate)}`);
+  }
   const windows = Math.max(3, Math.round((options.minutes * 60) / options.window));
-  const growth = new Growth(cluster);
+  const growth = new Growth(cluster, expiring);
   const end = new AbortController();
   const watch = growth.watch(options.sample * 1_000, end.signal);
   const changes = options.changes > 0 ? changeRepeatedly(cluster, options.changes * 1_000, end.signal) : null;
@@ -94,14 +111,16 @@ const watched: readonly (readonly [metric: string, what: string])[] = [
 
 /** Tracks the memory of each process and the total disk usage of the servers during a load. */
 class Growth {
-  /** The most recent sample, in MiB by name. */
+  /** The most recent sample, by name. */
   latest: Record<string, number> = {};
   readonly #cluster: BenchCluster;
+  readonly #expiring: ExpiringLoad | null;
   readonly #startMs = performance.now();
   readonly #trends = new Map<string, Trend>();
 
-  constructor(cluster: BenchCluster) {
+  constructor(cluster: BenchCluster, expiring: ExpiringLoad | null) {
     this.#cluster = cluster;
+    this.#expiring = expiring;
   }
 
   /** Takes a sample every `everyMs` until the signal is aborted. */
@@ -121,9 +140,11 @@ class Growth {
     for (const [name, trend] of this.#trends) {
       const slope = trend.slopePerMinute(fromMinute);
       const mean = trend.mean(fromMinute);
+      const quarters = [0, 1, 2, 3].map((i) => trend.mean((i * this.#minute) / 4, ((i + 1) * this.#minute) / 4));
       report.note(
         `${name}: mean ${mean.toFixed(1)}, max ${trend.max.toFixed(1)}, ` +
-          `grows by ${slope.toFixed(3)} per minute (${((slope / mean) * 100).toFixed(2)}%) after minute ${fromMinute.toFixed(1)}`,
+          `grows by ${slope.toFixed(3)} per minute (${((slope / mean) * 100).toFixed(2)}%) after minute ${fromMinute.toFixed(1)}; ` +
+          `means of the quarters: ${quarters.map((one) => one.toFixed(1)).join(', ')}`,
       );
     }
   }
@@ -144,6 +165,11 @@ class Growth {
       } catch (error) {
         console.log(`${name} could not be sampled: ${String(error)}`);
       }
+    }
+    if (this.#expiring !== null) {
+      const removed = 'skerry_expired_entries_total';
+      figures['backlog entries'] =
+        this.#expiring.countExpired() - ((await this.#cluster.counters(removed)).get(removed) ?? 0);
     }
     figures['disk of all servers MiB'] = treeBytes(this.#cluster.local.dataDir) / mib;
     return figures;

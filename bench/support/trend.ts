@@ -20,9 +20,9 @@ export class Trend {
     return covariance / mean(({ minute }) => (minute - meanMinute) ** 2);
   }
 
-  /** Returns the mean of the samples since `fromMinute`. */
-  mean(fromMinute: number): number {
-    const samples = this.#samples.filter(({ minute }) => minute >= fromMinute);
+  /** Returns the mean of the samples in [fromMinute, toMinute). */
+  mean(fromMinute: number, toMinute = Infinity): number {
+    const samples = this.#samples.filter(({ minute }) => minute >= fromMinute && minute < toMinute);
     return samples.reduce((sum, { value }) => sum + value, 0) / samples.length;
   }
 
