@@ -167,6 +167,12 @@ export const stepTimeoutMsCopy = 15 * 60_000;
  * rate of snapshots, because concurrent copies share that rate and the disks.
  */
 export const stepCopyMsPerMib = 1_000;
+/** Health names a step that has taken this many milliseconds, plus the allowance for the data it copies. */
+export const stepOverdueMs = 2 * 60_000;
+/** Health warns of this many failures in a row of one kind of operator on a shard. */
+export const operatorFailuresMin = 3;
+/** The milliseconds for which such a failure counts. They suffice for that many timeouts of a copy. */
+export const operatorFailureWindowMs: number = (operatorFailuresMin + 1) * stepTimeoutMsCopy;
 /** The cooldown of a shard after a scheduler has moved one of its replicas, in milliseconds. */
 export const moveCooldownMs = 5 * 60_000;
 /**

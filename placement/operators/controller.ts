@@ -5,7 +5,7 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { rollbackTimeoutMs, stepResendMs } from '../limits.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
-import { isFinished, newOperator, lockedShards, transition } from './operator.js';
+import { isFinished, newOperator, lockedShards, rejectedPrefix, transition } from './operator.js';
 import type { OperatorTable } from './operator_table.js';
 import {
   assignStepIds,
@@ -112,7 +112,7 @@ export class OperatorController {
     // A merge rollback ignores errors and continues until the descriptor shows the result.
     if (error === undefined || operator.rollback !== null) return;
     if (isFinalError(operator.plan.steps[operator.currentStep], error))
-      this.#finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
+      this.#finish(operator, 'canceled', `${rejectedPrefix} ${operator.sentToStoreId}: ${error.message}`);
   }
 
   /**

@@ -127,6 +127,14 @@ export function isFinished(operator: Operator): boolean {
   return legalTransitions[operator.state].length === 0;
 }
 
+/** How the reason of an operator begins if a store's error canceled it. The journal keeps only the text. */
+export const rejectedPrefix = 'rejected by store';
+
+/** Whether the operator timed out or a store rejected it. */
+export function hasFailed({ state, reason }: Operator): boolean {
+  return state === 'timeout' || (state === 'canceled' && reason.startsWith(rejectedPrefix));
+}
+
 /** The shards that an operator locks against other operators: its own, and the target of a merge. */
 export function lockedShards({ shardId, steps }: Pick<OperatorPlan, 'shardId' | 'steps'>): number[] {
   return [shardId, ...steps.flatMap((step) => (step.kind === 'mergeShards' ? [step.targetShardId] : []))];

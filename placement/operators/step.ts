@@ -161,9 +161,13 @@ export function evaluateStep<K extends StepKind>(step: StepOf<K>, shard: ShardRe
   return stepRules[step.kind].evaluate(step, shard, view);
 }
 
-export function stepTimeoutMs({ kind }: Step, shardBytes: number): number {
-  const { timeoutMs, timeoutMsPerMib = 0 } = stepRules[kind];
-  return timeoutMs + Math.floor(shardBytes / 2 ** 20) * timeoutMsPerMib;
+export function stepTimeoutMs(step: Step, shardBytes: number): number {
+  return stepRules[step.kind].timeoutMs + stepCopyMs(step, shardBytes);
+}
+
+/** The time that a step is allowed for the data that it copies. */
+export function stepCopyMs({ kind }: Step, shardBytes: number): number {
+  return Math.floor(shardBytes / 2 ** 20) * (stepRules[kind].timeoutMsPerMib ?? 0);
 }
 
 export function stepEffect<K extends StepKind>(step: StepOf<K>): StepEffect {

@@ -17,6 +17,7 @@ import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findLinkIssues } from './link_issues.js';
 import { findMachineWarnings } from './machine_warnings.js';
+import { findFailingOperators, findHangingOperators } from './operator_issues.js';
 import type { ClockReport, LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
@@ -113,6 +114,7 @@ function judgeHealth(
           ...findZoneWarnings(work.view),
           ...findLimitWarnings(work),
           ...findOrphanWarnings(work),
+          ...findFailingOperators(work.planner.table, work.view.nowMs, (id) => state.shards.get(id) !== undefined),
         ]),
   ];
   const issues = findHealthIssues(member, work, unhealthy, mirrors);
@@ -182,8 +184,8 @@ function findHealthIssues(
   return work === null ? found : [...found, ...findShardIssues(work)];
 }
 
-/** Names the first few shards whose replicas differ or whose repair is blocked, and counts the others. */
-function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked } }: LeaderWork): HealthIssue[] {
+/** Names the first few shards whose replicas differ or whose changes are blocked, and counts the others. */
+function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked, table } }: LeaderWork): HealthIssue[] {
   const found: HealthIssue[] = [];
   const add = (text: string, command: string): void => void found.push({ text, command });
   for (const verdict of takeListed(inconsistent.values()))
@@ -202,6 +204,7 @@ function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked 
     const more = plural(blocked.stuck.size - listedIssuesMax, 'more shard is', 'more shards are');
     add(`${more} waiting for repair`, 'skerry operator list');
   }
+  for (const { problem, command } of findHangingOperators(table, view.nowMs)) add(problem, command);
   return found;
 }
 
