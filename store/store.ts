@@ -132,6 +132,7 @@ export class Store {
         historyChanged(shardId);
       },
       historyChanged,
+      onBlocksSnapshot: (shardId, replicaId) => this.#staleReplicas.queryPlacement(shardId, replicaId),
       locksChanged: (shardId) => this.lockSweeper.track(shardId),
       onChecksumRequest: (request) => this.checksums.take(request),
       fatal,

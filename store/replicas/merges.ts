@@ -1,9 +1,11 @@
 import { assert } from '../../src/base/assert.js';
+import { rangesOverlap } from '../../src/model/encoded_key.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Engine } from '../../src/storage/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/consensus/host/host.js';
 import { findMergeOutcome, hasMerged, mergedShards } from '../shard/merge_rules.js';
+import { getEpoch } from '../shard/descriptor.js';
 import type { MergeHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 
@@ -34,6 +36,8 @@ export class Merges implements MergeHost<ShardStateMachine> {
   readonly #replicas: MergeReplicas;
   /** The ids of the source shards that are waiting for their merge. */
   readonly #waiting = new Set<number>();
+  /** Replicas whose shards were merged according to placement. A descriptor lists only the latest merges. */
+  readonly #mergedAway = new Set<ShardStateMachine>();
 
   constructor(replicas: MergeReplicas) {
     this.#replicas = replicas;
@@ -43,6 +47,7 @@ export class Merges implements MergeHost<ShardStateMachine> {
   replicaChanged(machine: ShardStateMachine): void {
     if (machine.isMerging && machine.phase !== 'removed') this.#waiting.add(machine.shardId);
     else this.#waiting.delete(machine.shardId);
+    if (machine.phase === 'removed') this.#mergedAway.delete(machine);
   }
 
   sources(): ShardStateMachine[] {
@@ -70,9 +75,19 @@ export class Merges implements MergeHost<ShardStateMachine> {
     return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
   }
 
-  /** True if the other replica was merged into `shard`, so that installing the snapshot destroys it. */
+  /** Records that a replica's shard no longer exists. Returns false if that was known. */
+  noteMergedAway(machine: ShardStateMachine): boolean {
+    const isNew = !this.#mergedAway.has(machine);
+    this.#mergedAway.add(machine);
+    return isNew;
+  }
+
+  /** True if an overlapping replica was merged away before this snapshot, which then destroys it. */
   isAbsorbedBySnapshot(shard: Shard, otherId: number): boolean {
-    return hasMerged(shard, otherId) && this.#replicas.held(otherId)?.machine?.phase !== 'installing';
+    const other = this.#replicas.held(otherId)?.machine;
+    if (other?.phase === 'installing') return false;
+    const isOlder = other !== undefined && getEpoch(other.shard).version < getEpoch(shard).version;
+    return hasMerged(shard, otherId) || (isOlder && this.#mergedAway.has(other));
   }
 
   readiness(source: Shard, into: MergingInto): Readiness {
@@ -111,7 +126,13 @@ export class Merges implements MergeHost<ShardStateMachine> {
 
   takeMerged(shard: Shard): readonly ShardStateMachine[] {
     const absorbed: ShardStateMachine[] = [];
-    for (const { shardId } of mergedShards(shard)) {
+    const overlapping = [...this.#mergedAway].filter(
+      ({ shardId, shard: other }) =>
+        other.keyspaceId === shard.keyspaceId &&
+        rangesOverlap(other.startKey, other.endKey, shard.startKey, shard.endKey) &&
+        this.isAbsorbedBySnapshot(shard, shardId),
+    );
+    for (const { shardId } of [...mergedShards(shard), ...overlapping]) {
       const machine = this.#replicas.held(shardId)?.machine;
       if (machine?.phase !== 'normal' && machine?.phase !== 'leaving') continue;
       this.#replicas.retire(machine);

@@ -17,9 +17,9 @@ import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';
 import {
   destroyedTooEarlyMs,
-  mergedShardsMax,
   snapshotClaimMs,
   snapshotsLoadingMax,
+  staleQueriesMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
 import { Contradictions } from './contradictions.js';
@@ -87,6 +87,8 @@ interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runti
   readonly historyChanged: (shardId: number) => void;
   /** A replica applied a checksum command. */
   readonly onChecksumRequest: (request: ChecksumRequest) => void;
+  /** A snapshot overlaps this replica, which may be stale. */
+  readonly onBlocksSnapshot: (shardId: number, replicaId: number) => void;
   /** The engine failed, or a peer could not be started. */
   readonly fatal: (error: unknown) => void;
 }
@@ -488,18 +490,19 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     }
   }
 
-  /** Rejects a snapshot that overlaps another local replica, which must first be split or removed. */
+  /** Rejects a snapshot that overlaps another local replica, which must first be split, merged or removed. */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     const phase = this.machine(groupId)?.phase;
     // A removed replica still receives messages until its tombstone is durable.
     if (phase === undefined || phase === 'removed' || this.merges.awaitsTarget(groupId)) return false;
     const shard = Shard.decode(head.descriptor);
     const others = this.ranges
-      .overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 2 + mergedShardsMax)
+      .overlapping(shard.keyspaceId, shard.startKey, shard.endKey, Infinity)
       .filter((range) => range.shardId !== groupId && !this.merges.isAbsorbedBySnapshot(shard, range.shardId));
     if (others.length === 0 && this.#claim(groupId, shard)) return true;
     const { logger } = this.#options;
-    const overlaps = others.map((range) => range.shardId);
+    const overlaps = others.slice(0, staleQueriesMax).map((range) => range.shardId);
+    for (const shardId of overlaps) this.#options.onBlocksSnapshot(shardId, this.held(shardId)?.replicaId ?? 0);
     markReached('snapshot-overlaps-replica');
     logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');
     return false;

@@ -14,11 +14,12 @@ interface StaleReplicasOptions extends Pick<StoreParts, 'clusterId' | 'members' 
  * Garbage-collects stale replicas.
  *
  * A replica can be removed from its group without learning of it, and is then leaderless. The store queries
- * placement after a period without a leader, or immediately if a peer reports the removal. It destroys the
- * replica in three cases:
+ * placement after a period without a leader, or immediately if a peer reports the removal or the replica
+ * blocks a snapshot. It destroys the replica in three cases:
  *
  * - the replica is not a member at a later epoch than its own;
- * - its shard was merged into another one;
+ * - its shard was merged into another one. If a local replica of that one is behind, it absorbs the merged
+ *   replica instead, from its log or with a snapshot (merges.ts);
  * - its keyspace was dropped.
  *
  * If placement does not respond or does not know the shard, the replica is kept.
@@ -37,6 +38,8 @@ export class StaleReplicas {
   readonly #options: StaleReplicasOptions;
   /** Shards with a query to placement in flight. */
   readonly #querying = new Set<number>();
+  /** The ids of the leaderless replicas by shard, in the order of their next queries. */
+  readonly #due = new Map<number, number>();
   /** The ids of the shards of each dropped keyspace. */
   readonly #dropped = new Map<number, ReadonlySet<number>>();
   #destroying: Promise<void> = Promise.resolve();
@@ -45,10 +48,23 @@ export class StaleReplicas {
     this.#options = options;
   }
 
-  /** Queries placement about leaderless replicas. Called periodically. */
+  /** Queries placement about leaderless replicas in turn, so that those that stay starve no others. */
   check(): void {
+    const leaderless = new Map<number, number>();
     for (const { shardId, replicaId } of this.#options.replicas.leaderless(staleReplicaMs))
+      leaderless.set(shardId, replicaId);
+    for (const shardId of this.#due.keys()) if (!leaderless.has(shardId)) this.#due.delete(shardId);
+    for (const [shardId, replicaId] of leaderless) this.#due.set(shardId, replicaId);
+    this.#queryDue(staleQueriesMax);
+  }
+
+  #queryDue(count: number): void {
+    let left = Math.min(count, staleQueriesMax - this.#querying.size);
+    for (const [shardId, replicaId] of this.#due) {
+      if (left-- <= 0) return;
+      this.#due.delete(shardId);
       this.queryPlacement(shardId, replicaId);
+    }
   }
 
   /** Destroys any remaining replicas of dropped keyspaces. Called periodically. */
@@ -61,8 +77,10 @@ export class StaleReplicas {
     if (this.#querying.has(shardId) || this.#querying.size >= staleQueriesMax) return;
     this.#querying.add(shardId);
     this.#check(shardId, replicaId)
-      .catch(this.#options.fatal)
-      .finally(() => this.#querying.delete(shardId));
+      .finally(() => this.#querying.delete(shardId))
+      // A store that has been down for long has many stale replicas, so a find speeds up the search.
+      .then((isStale) => this.#queryDue(isStale ? 1 : 0))
+      .catch(this.#options.fatal);
   }
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
@@ -72,7 +90,8 @@ export class StaleReplicas {
     return this.#destroyDropped();
   }
 
-  async #check(shardId: number, replicaId: number): Promise<void> {
+  /** Returns true if the replica has just been found to be stale. */
+  async #check(shardId: number, replicaId: number): Promise<boolean> {
     const { clusterId, replicas, members, connector, logger } = this.#options;
     let shard;
     let wasDropped;
@@ -84,36 +103,23 @@ export class StaleReplicas {
       wasDropped = error?.detail?.$case === 'keyspaceNotFound';
     } catch (error) {
       logger.debug({ shardId, err: error }, 'cannot query placement about a leaderless shard');
-      return;
+      return false;
     }
-    const own = replicas.findLocalMachine(shardId, replicaId)?.shard;
-    if (own === undefined) return;
-    if (wasDropped || (shard !== undefined && this.#isObsolete(own, replicaId, shard))) {
-      await replicas.destroy(shardId, replicaId);
-    }
+    const machine = replicas.findLocalMachine(shardId, replicaId);
+    if (machine === undefined) return false;
+    if (wasDropped) return replicas.destroy(shardId, replicaId);
+    if (shard === undefined || !isObsolete(machine.shard, replicaId, shard)) return false;
+    if (shard.shardId !== shardId && this.#mayBeAbsorbed(shardId, shard))
+      return replicas.merges.noteMergedAway(machine);
+    return replicas.destroy(shardId, replicaId);
   }
 
-  /** Whether a replica is obsolete, given the shard that placement has on record for its keys. */
-  #isObsolete(own: Shard, replicaId: number, known: Shard): boolean {
-    const isMemberOf = ({ replicas }: Shard): boolean => replicas.some((r) => r.replicaId === replicaId);
-    if (isMemberOf(known)) return false;
-    if (known.shardId !== own.shardId) return this.#wasMerged(own, known);
-    // Placement learns of a configuration only when it is durable on a majority of its voters, so this
-    // replica's vote is no longer needed.
-    const knowsItIsRemoved = own.replicas.length > 0 && !isMemberOf(own);
-    const { confVer } = getEpoch(known);
-    return confVer > getEpoch(own).confVer || (confVer === getEpoch(own).confVer && knowsItIsRemoved);
-  }
-
-  /**
-   * True if the shard was merged into another one, that is, another shard has its keys at a later version and
-   * placement does not know its id. The replica must stay while a local target may still absorb it.
-   */
-  #wasMerged(own: Shard, holder: Shard): boolean {
+  /** Whether a local replica may still apply the merge of a shard whose keys `holder` has now. */
+  #mayBeAbsorbed(shardId: number, holder: Shard): boolean {
     const { replicas } = this.#options;
-    if (getEpoch(holder).version <= getEpoch(own).version || replicas.merges.awaitsTarget(own.shardId)) return false;
     const localMachine = replicas.machine(holder.shardId);
-    return localMachine === undefined || getEpoch(localMachine.shard).version >= getEpoch(holder).version;
+    const isBehind = localMachine !== undefined && getEpoch(localMachine.shard).version < getEpoch(holder).version;
+    return isBehind || replicas.merges.awaitsTarget(shardId);
   }
 
   /** Runs after the previous call has finished, so that no replica is destroyed twice. */
@@ -135,4 +141,17 @@ export class StaleReplicas {
     if (phase !== 'uninitialized') return this.#dropped.has(shard.keyspaceId);
     return [...this.#dropped.values()].some((shardIds) => shardIds.has(shard.shardId));
   }
+}
+
+/** Whether a replica is obsolete, given the shard that placement has on record for its keys. */
+function isObsolete(own: Shard, replicaId: number, known: Shard): boolean {
+  const isMemberOf = ({ replicas }: Shard): boolean => replicas.some((r) => r.replicaId === replicaId);
+  if (isMemberOf(known)) return false;
+  // The shard was merged if placement does not know its id, and another has its keys at a later version.
+  if (known.shardId !== own.shardId) return getEpoch(known).version > getEpoch(own).version;
+  // Placement learns of a configuration only when it is durable on a majority of its voters, so this
+  // replica's vote is no longer needed.
+  const knowsItIsRemoved = own.replicas.length > 0 && !isMemberOf(own);
+  const { confVer } = getEpoch(known);
+  return confVer > getEpoch(own).confVer || (confVer === getEpoch(own).confVer && knowsItIsRemoved);
 }

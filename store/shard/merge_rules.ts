@@ -43,7 +43,8 @@ import { mergedShardsMax } from '../limits.js';
  *    the source as merged (MergeState.merged, which splits and merges inherit). An absorbed source therefore
  *    never serves again.
  * 5. A snapshot of the target taken after the merge lists the source as merged. A store that installs it
- *    drops its replica of the source in the first batch of the installation.
+ *    drops its replica of the source in the first batch of the installation. If the list has forgotten the
+ *    source, the snapshot waits until placement confirms that the source is gone (stale_replicas.ts).
  *
  * A merge is aborted in one of two ways:
  *
