@@ -7,6 +7,10 @@ import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
 export const shardsPerCommandMax: number = 512;
 /** Maximum shards that one command removes from a dropped keyspace, which takes about 10 ms. */
 export const shardsPerDropMax: number = 256;
+/** Maximum queries of a store about replicas that the leader holds. The store repeats the others. */
+export const replicaQueriesMax = 2_048;
+/** The interval at which the leader responds to queries about unknown shards, in milliseconds. */
+export const replicaJudgeMs = 2_000;
 /** Maximum ids of dropped shards that a member remembers (8 MiB), and maximum batches of them. */
 export const droppedShardsRememberedMax: number = 2 ** 20;
 export const droppedBatchesRememberedMax = 4_096;

@@ -257,6 +257,10 @@ export const staleReplicaMs = 10_000;
 export const droppedKeyspacesMax = 64;
 /** Replicas destroyed per engine batch. A batch occupies the storage thread for a few milliseconds. */
 export const tombstonesPerBatchMax = 128;
+/** The interval at which a store asks placement about empty replicas and tombstones, in milliseconds. */
+export const replicaQueryMs = 1_000;
+/** The replicas of each kind in one such query. The others wait for the next one. */
+export const queriedReplicasMax = 256;
 /** Concurrent queries to placement about stale replicas. The others wait for the next check. */
 export const staleQueriesMax = 32;
 /**

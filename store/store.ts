@@ -31,6 +31,7 @@ import {
   leaveTimeoutMs,
   linkCheckMs,
   mergeCheckMs,
+  replicaQueryMs,
   pollMs,
   sessionSweepMs,
   sizeRefreshMs,
@@ -223,6 +224,9 @@ export class Store {
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
       runtime.every(staleReplicaMs / 4, () => this.#staleReplicas.check()),
       runtime.every(staleReplicaMs / 2, () => this.#staleReplicas.checkDroppedKeyspaces()),
+      runtime.every(replicaQueryMs, () => {
+        if (this.session.connected) this.session.queryReplicas(this.#staleReplicas.takeQueries());
+      }),
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
       runtime.every(sizeRefreshMs, () => void sizeRefresher.refresh()),

@@ -508,6 +508,7 @@ export class PlacementMember {
       applied: must(this.#machine.applied, 'the applied position of a leader'),
       leaders: this.leaders,
       proposer: this.proposer,
+      catchUp: (timeoutMs) => this.catchUp(timeoutMs),
       routeChanged: (shardId) => this.#routeChanged(shardId),
       notifyWaiters: () => this.waiters.notify(),
       memberList: () => this.memberList(),

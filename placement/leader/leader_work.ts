@@ -14,7 +14,9 @@ import {
   scrubResultsPerCommandMax,
   inconsistenciesMax,
   leaderStallMs,
+  leaderWaitMs,
   monitorTickMs,
+  replicaJudgeMs,
   shardsPerCommandMax,
   shardsPerDropMax,
   sliceMsMax,
@@ -53,6 +55,7 @@ import type { PlacementCommand, ScrubResult } from '../state/commands.js';
 import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
+import { ReplicaJudge } from './replica_judge.js';
 import { SlowStoreWatch } from './slow_store_watch.js';
 import { StoreAudit } from './store_audit.js';
 import { type SessionSink, type SessionStart, type StoreSession, StoreSessions } from './store_sessions.js';
@@ -85,6 +88,8 @@ export interface LeaderWorkOptions {
   readonly applied: LogPosition;
   readonly leaders: LeaderTable;
   readonly proposer: Proposer;
+  /** Resolves with true once the state has every command that was committed before the call. */
+  readonly catchUp: (timeoutMs: number) => Promise<boolean>;
   readonly routeChanged: (shardId: number) => void;
   /** The list of placement members, to send to stores. */
   readonly memberList: () => MemberList;
@@ -116,6 +121,7 @@ export class LeaderWork {
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   readonly #keyspaces: KeyspaceProgress;
   readonly #drops: KeyspaceDrops;
+  readonly #replicaJudge: ReplicaJudge;
   readonly #grouping: RecordedGrouping;
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
@@ -207,8 +213,10 @@ export class LeaderWork {
     this.#drops = new KeyspaceDrops(this.planner.table, (storeId, { keyspaceId, shardIds }) =>
       this.#announceDrop(storeId, keyspaceId, shardIds),
     );
+    this.#replicaJudge = this.#createReplicaJudge();
     this.#applySettings();
     this.#resumeOperators();
+    tasks.everyInSteps(replicaJudgeMs, () => this.#replicaJudge.judgeUnknown());
     tasks.everyInSteps(settings.patrolIntervalMs, () => this.#tick());
     tasks.every(slowCheckMs, () => this.#checkSlowStores());
     tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.scheduleInSteps(() => this.#beginPlanning()));
@@ -300,6 +308,7 @@ export class LeaderWork {
     for (const checksum of frame.checksums) this.scrubber.checksumReported(storeId, checksum);
     for (const survey of frame.surveys) this.surveys.onSurveyResult(storeId, survey);
     if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
+    if (frame.replicaQueries !== undefined) this.#judgeReplicas(storeId, frame.replicaQueries.replicas);
     this.#descriptors.flush();
     this.#journal.flush();
   }
@@ -472,6 +481,23 @@ export class LeaderWork {
         value: { shardId, replicaId, epoch: shard.epoch },
       });
     }
+  }
+
+  #createReplicaJudge(): ReplicaJudge {
+    return new ReplicaJudge({
+      view: this.view,
+      isOutdated: (shardId) => this.#descriptors.has(shardId),
+      send: (storeId, value) => this.#directCommands.send(storeId, { $case: 'replicaVerdicts', value }),
+    });
+  }
+
+  #judgeReplicas(storeId: number, replicas: readonly HeldReplica[]): void {
+    this.#options.catchUp(leaderWaitMs).then(
+      (isCurrent) => {
+        if (isCurrent && !this.#closed) this.#replicaJudge.judge(storeId, replicas);
+      },
+      (error: unknown) => this.#onFailure(error, 'could not respond to queries about replicas'),
+    );
   }
 
   /** Turns a store into a tombstone once it has been drained and is down. */

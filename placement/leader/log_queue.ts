@@ -31,6 +31,10 @@ export class LogQueue<Item> {
     return this.#waiting.size;
   }
 
+  has(id: number): boolean {
+    return this.#waiting.has(id);
+  }
+
   add(id: number, item: Item): void {
     const { backlogMax, mayBeDropped = () => true } = this.#options;
     this.#waiting.delete(id);

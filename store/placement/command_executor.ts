@@ -47,7 +47,7 @@ interface CommandHelpers {
   readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force'>;
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
-  readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace'>;
+  readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace' | 'applyVerdicts'>;
   readonly keySampler: Pick<KeySampler, 'recentSamples'>;
   /** Receives the parts of the response to SurveyReplicas. */
   readonly surveyed: (parts: readonly ReplicaSurvey[]) => void;
@@ -79,6 +79,9 @@ export class CommandExecutor {
         return this.#destroyReplica(command.value);
       case 'dropKeyspace':
         await this.#helpers.staleReplicas.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
+        return null;
+      case 'replicaVerdicts':
+        await this.#helpers.staleReplicas.applyVerdicts(command.value);
         return null;
       case 'surveyReplicas':
         this.#helpers.surveyed(this.#helpers.recovery.survey(command.value.surveyId, command.value.deadStoreIds));

@@ -2,6 +2,7 @@ import type { TimerHandle } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import {
   type CommandResult,
+  type HeldReplica,
   type ReplicaChecksum,
   type ReplicaSurvey,
   type StoreCommand,
@@ -134,6 +135,11 @@ export class PlacementSession {
     // Send one frame of earlier changes first, regardless of the number of parts.
     this.#flush();
     for (const survey of parts) this.#send({ surveys: [survey] });
+  }
+
+  /** Asks placement about replicas. The caller repeats a query that gets no verdict. */
+  queryReplicas(replicas: HeldReplica[]): void {
+    if (replicas.length > 0) this.#send({ replicaQueries: { replicas } });
   }
 
   stop(): void {

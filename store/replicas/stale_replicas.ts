@@ -1,5 +1,6 @@
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { droppedKeyspacesMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
+import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
@@ -22,7 +23,9 @@ interface StaleReplicasOptions extends Pick<StoreParts, 'clusterId' | 'members' 
  *   replica instead, from its log or with a snapshot (merges.ts);
  * - its keyspace was dropped.
  *
- * If placement does not respond or does not know the shard, the replica is kept.
+ * If placement does not respond or does not know the shard, the replica is kept. A replica without its first
+ * snapshot has no keys by which to find out what became of its shard, so the store asks the placement leader
+ * for a verdict (placement/leader/replica_judge.ts).
  *
  * Replicas of a dropped keyspace are destroyed on placement's command. The store keeps checking for them,
  * because some cannot be destroyed immediately and others appear late:
@@ -81,6 +84,27 @@ export class StaleReplicas {
       // A store that has been down for long has many stale replicas, so a find speeds up the search.
       .then((isStale) => this.#queryDue(isStale ? 1 : 0))
       .catch(this.#options.fatal);
+  }
+
+  /** Returns the replicas about which the store needs a verdict. */
+  takeQueries(): HeldReplica[] {
+    const { replicas } = this.#options;
+    const empty = [...replicas.leaderless(staleReplicaMs)].filter((one) => this.#findEmpty(one) !== undefined);
+    return empty.slice(0, queriedReplicasMax).map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
+  }
+
+  async applyVerdicts(verdicts: ReplicaVerdicts): Promise<void> {
+    const { replicas, logger } = this.#options;
+    // Placement may have received a query twice.
+    const empty = [...new Set(verdicts.removed.flatMap((one) => this.#findEmpty(one) ?? []))];
+    if (empty.length === 0) return;
+    logger.info({ replicas: empty.length }, 'destroying empty replicas that are no longer members');
+    await replicas.end(empty);
+  }
+
+  #findEmpty({ shardId, replicaId }: Pick<HeldReplica, 'shardId' | 'replicaId'>): ShardStateMachine | undefined {
+    const machine = this.#options.replicas.findLocalMachine(shardId, replicaId);
+    return machine?.phase === 'uninitialized' ? machine : undefined;
   }
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {

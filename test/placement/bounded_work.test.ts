@@ -107,7 +107,12 @@ async function measureHandlers(scale: number): Promise<Map<string, number>> {
   if (!isComplete || unhealthy.withoutLeader > 0) throw new Error('the cluster has not become healthy');
   await measure('the start of a leader', async () => {
     const { state, leaders, proposer, options } = member;
-    const callbacks = { routeChanged: () => 0, notifyWaiters: () => 0, memberList: () => member.memberList() };
+    const callbacks = {
+      catchUp: (ms: number) => member.catchUp(ms),
+      routeChanged: () => 0,
+      notifyWaiters: () => 0,
+      memberList: () => member.memberList(),
+    };
     const applied = { term: 1, index: 1 };
     const next = new LeaderWork({ ...options, ...callbacks, state: () => state, applied, leaders, proposer });
     await clock.settle();

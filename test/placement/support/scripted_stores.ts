@@ -165,6 +165,7 @@ export class ScriptedStore {
       case 'destroyReplica':
       case 'dropKeyspace':
       case 'repairTime':
+      case 'replicaVerdicts':
       case undefined:
         return;
     }

@@ -292,6 +292,7 @@ export interface StoreSessionRequest {
   catalogDigest?: Uint8Array | undefined;
   /** In the first frame. A store that sets it is sent member_positions. */
   witnessedMembers?: WitnessedMembers | undefined;
+  replicaQueries?: ReplicaQueries | undefined;
 }
 
 /** RangeDeleteRecords are in the order of their sequences. */
@@ -344,6 +345,18 @@ export interface HeldReplica {
   epoch: Epoch | undefined;
   /** 0 if the replica does not know its keyspace yet. */
   keyspaceId: number;
+}
+
+/** ReplicaQueries asks whether replicas are members of their shards. Releases up to 0.4.0 ignore it. */
+export interface ReplicaQueries {
+  replicas: HeldReplica[];
+}
+
+/** ReplicaVerdicts responds to ReplicaQueries. It omits the replicas about which placement is not certain. */
+export interface ReplicaVerdicts {
+  members: HeldReplica[];
+  /** These were removed from their shards, or their shards were merged or dropped. */
+  removed: HeldReplica[];
 }
 
 /** CreateShards: create this store's replicas of these shards, unless they exist. Idempotent. */
@@ -489,6 +502,7 @@ export interface StoreCommand {
     | { $case: 'cancelMerge'; value: CancelMerge }
     | { $case: 'dropKeyspace'; value: DropKeyspace }
     | { $case: 'repairTime'; value: RepairTime }
+    | { $case: 'replicaVerdicts'; value: ReplicaVerdicts }
     | undefined;
 }
 
@@ -2711,6 +2725,7 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     acceptsPartialAllowances: undefined,
     catalogDigest: undefined,
     witnessedMembers: undefined,
+    replicaQueries: undefined,
   };
 }
 
@@ -2770,6 +2785,9 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.witnessedMembers !== undefined) {
       WitnessedMembers.encode(message.witnessedMembers, writer.uint32(138).fork()).join();
+    }
+    if (message.replicaQueries !== undefined) {
+      ReplicaQueries.encode(message.replicaQueries, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -2933,6 +2951,14 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.witnessedMembers = WitnessedMembers.decode(reader, reader.uint32());
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.replicaQueries = ReplicaQueries.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2977,6 +3003,10 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     message.witnessedMembers =
       object.witnessedMembers !== undefined && object.witnessedMembers !== null
         ? WitnessedMembers.fromPartial(object.witnessedMembers)
+        : undefined;
+    message.replicaQueries =
+      object.replicaQueries !== undefined && object.replicaQueries !== null
+        ? ReplicaQueries.fromPartial(object.replicaQueries)
         : undefined;
     return message;
   },
@@ -3502,6 +3532,128 @@ export const HeldReplica: MessageFns<HeldReplica> = {
     message.replicaId = object.replicaId ?? 0;
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
     message.keyspaceId = object.keyspaceId ?? 0;
+    return message;
+  },
+};
+
+function createBaseReplicaQueries(): ReplicaQueries {
+  return { replicas: [] };
+}
+
+export const ReplicaQueries: MessageFns<ReplicaQueries> = {
+  encode(message: ReplicaQueries, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.replicas) {
+      HeldReplica.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaQueries {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaQueries();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.replicas.push(HeldReplica.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplicaQueries>): ReplicaQueries {
+    return ReplicaQueries.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplicaQueries>): ReplicaQueries {
+    const message = createBaseReplicaQueries();
+    message.replicas = object.replicas?.map((e) => HeldReplica.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseReplicaVerdicts(): ReplicaVerdicts {
+  return { members: [], removed: [] };
+}
+
+export const ReplicaVerdicts: MessageFns<ReplicaVerdicts> = {
+  encode(message: ReplicaVerdicts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.members) {
+      HeldReplica.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.removed) {
+      HeldReplica.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaVerdicts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaVerdicts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.members.push(HeldReplica.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.removed.push(HeldReplica.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplicaVerdicts>): ReplicaVerdicts {
+    return ReplicaVerdicts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplicaVerdicts>): ReplicaVerdicts {
+    const message = createBaseReplicaVerdicts();
+    message.members = object.members?.map((e) => HeldReplica.fromPartial(e)) || [];
+    message.removed = object.removed?.map((e) => HeldReplica.fromPartial(e)) || [];
     return message;
   },
 };
@@ -4678,6 +4830,9 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'repairTime':
         RepairTime.encode(message.command.value, writer.uint32(106).fork()).join();
         break;
+      case 'replicaVerdicts':
+        ReplicaVerdicts.encode(message.command.value, writer.uint32(114).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4799,6 +4954,14 @@ export const StoreCommand: MessageFns<StoreCommand> = {
             message.command = { $case: 'repairTime', value: RepairTime.decode(reader, reader.uint32()) };
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.command = { $case: 'replicaVerdicts', value: ReplicaVerdicts.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4887,6 +5050,12 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'repairTime': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'repairTime', value: RepairTime.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'replicaVerdicts': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'replicaVerdicts', value: ReplicaVerdicts.fromPartial(object.command.value) };
         }
         break;
       }

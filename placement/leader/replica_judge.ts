@@ -1,0 +1,83 @@
+import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { replicaQueriesMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
+import type { ClusterView } from '../view/cluster_view.js';
+
+interface ReplicaJudgeOptions {
+  readonly view: ClusterView;
+  /** Whether a newer descriptor of the shard has been reported, but is not in the state yet. */
+  readonly isOutdated: (shardId: number) => boolean;
+  readonly send: (storeId: number, verdicts: ReplicaVerdicts) => void;
+}
+
+/**
+ * Tells stores whether replicas are members of their shards, so that they can destroy empty replicas and
+ * delete tombstones (store/replicas/tombstones.ts). A store repeats a query that gets no verdict.
+ *
+ * The state keeps nothing of a shard that was merged or dropped. An unknown id belongs either to such a shard
+ * or to a split that is not reported yet. That split would show as a gap between the known shards, or as a
+ * shard whose leader does not report. If there is neither, the id is known to be gone, however long ago.
+ */
+export class ReplicaJudge {
+  readonly #options: ReplicaJudgeOptions;
+  /** The queries about unknown shards, by store. */
+  #unknown = new Map<number, readonly HeldReplica[]>();
+
+  constructor(options: ReplicaJudgeOptions) {
+    this.#options = options;
+  }
+
+  /** The caller must have confirmed its leadership, because an old state lists removed replicas. */
+  judge(storeId: number, replicas: readonly HeldReplica[]): void {
+    const { view, send } = this.#options;
+    const verdicts: ReplicaVerdicts = { members: [], removed: [] };
+    const unknown = [...(this.#unknown.get(storeId) ?? [])];
+    for (const replica of replicas.slice(0, replicaQueriesMax)) {
+      const shard = view.state.shards.get(replica.shardId);
+      if (shard === undefined) (view.state.wasDropped(replica.keyspaceId) ? verdicts.removed : unknown).push(replica);
+      else if (shard.replicas.some(({ replicaId }) => replicaId === replica.replicaId)) verdicts.members.push(replica);
+      else if (this.#isCurrent(shard.shardId)) verdicts.removed.push(replica);
+    }
+    if (unknown.length > 0) this.#unknown.set(storeId, unknown.slice(-replicaQueriesMax));
+    if (verdicts.members.length + verdicts.removed.length > 0) send(storeId, verdicts);
+  }
+
+  /** Responds to the queries about unknown shards, with one pass over the shards for all stores. */
+  *judgeUnknown(): Steps {
+    const { view, send } = this.#options;
+    const queries = this.#unknown;
+    if (queries.size === 0) return;
+    this.#unknown = new Map();
+    const incomplete = new Set<number>();
+    for (const { keyspaceId } of [...view.state.keyspaces.all()])
+      if (!(yield* this.#isComplete(keyspaceId))) incomplete.add(keyspaceId);
+    // A replica that has had no snapshot does not know its keyspace.
+    const isRemoved = ({ shardId, keyspaceId }: HeldReplica): boolean =>
+      view.state.shards.get(shardId) === undefined &&
+      (keyspaceId === 0 ? incomplete.size === 0 : !incomplete.has(keyspaceId));
+    for (const [storeId, replicas] of queries) {
+      const removed = replicas.filter(isRemoved);
+      if (removed.length > 0) send(storeId, { members: [], removed });
+      yield replicas.length;
+    }
+  }
+
+  /** Whether current descriptors cover every key of the keyspace exactly once. */
+  *#isComplete(keyspaceId: number): Steps<boolean> {
+    let nextKey: Uint8Array | null = null;
+    for (const { shardId, startKey, endKey } of this.#options.view.state.shards.in(keyspaceId)) {
+      const isAdjacent = nextKey === null ? startKey.length === 0 : Buffer.compare(startKey, nextKey) === 0;
+      if (!isAdjacent || !this.#isCurrent(shardId)) return false;
+      nextKey = endKey;
+      yield 1;
+    }
+    return nextKey?.length === 0;
+  }
+
+  #isCurrent(shardId: number): boolean {
+    const { view, isOutdated } = this.#options;
+    // A new placement leader inherits the leaders of the shards, but a status only comes from a report.
+    const leader = view.status(shardId) === undefined ? undefined : view.findLeader(shardId);
+    return leader !== undefined && view.hasRecentReport(leader.leaderStoreId) && !isOutdated(shardId);
+  }
+}

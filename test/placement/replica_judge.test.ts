@@ -1,0 +1,49 @@
+import t from 'tap';
+import { ReplicaJudge } from '../../placement/leader/replica_judge.js';
+import { finish } from '../../placement/paced_work.js';
+import { must } from '../../src/base/assert.js';
+import { type FixedView, fixedView, type ShardSpec, type StoreSpec } from './support/fixed_view.js';
+
+const replicas = { 1: 'v', 2: 'v', 3: 'v' };
+
+/** Shards 1 to 3 are in keyspace 1, and shard 4 is in keyspace 2. Only shard 2 is led by store 2. */
+function makeView(second: Partial<ShardSpec> = {}, secondStore: StoreSpec = {}): FixedView {
+  const shards = [{ replicas }, { replicas, leader: 2, ...second }, { replicas }, { replicas, keyspace: 2 }];
+  return fixedView({ stores: [{}, secondStore, {}], shards });
+}
+
+/** The verdicts on a member of shard 2, a former one, and unknown shards of keyspaces 1, 2 and none. */
+function judgeAll({ view }: FixedView, outdatedShardId = 0): string[] {
+  const queries = [
+    { shardId: 2, replicaId: 201, keyspaceId: 1 },
+    { shardId: 2, replicaId: 209, keyspaceId: 1 },
+    { shardId: 7, replicaId: 701, keyspaceId: 1 },
+    { shardId: 8, replicaId: 801, keyspaceId: 2 },
+    { shardId: 9, replicaId: 901, keyspaceId: 0 },
+  ].map((query) => ({ ...query, epoch: undefined }));
+  const verdicts = new Map<number, string>();
+  const judge = new ReplicaJudge({
+    view,
+    isOutdated: (shardId) => shardId === outdatedShardId,
+    send: (_storeId, { members, removed }) => {
+      for (const { replicaId } of members) verdicts.set(replicaId, 'member');
+      for (const { replicaId } of removed) verdicts.set(replicaId, 'removed');
+    },
+  });
+  judge.judge(1, queries);
+  finish(judge.judgeUnknown());
+  return queries.map(({ replicaId }) => verdicts.get(replicaId) ?? 'none');
+}
+
+t.test('a replica counts as removed only if no unreported change can have created it', async (t) => {
+  t.strictSame(judgeAll(makeView()), ['member', 'removed', 'removed', 'removed', 'removed']);
+  const uncertain = ['member', 'none', 'none', 'removed', 'none'];
+  t.strictSame(judgeAll(makeView({ leader: 0 })), uncertain, 'a shard has no leader');
+  t.strictSame(judgeAll(makeView({}, { state: 'silent' })), uncertain, 'its leader does not report');
+  t.strictSame(judgeAll(makeView(), 2), uncertain, 'its new descriptor is not in the state yet');
+  for (const missingId of [1, 3]) {
+    const fixed = makeView();
+    fixed.state.shards.drop(must(fixed.state.shards.get(missingId), 'a shard'));
+    t.strictSame(judgeAll(fixed), ['member', 'removed', 'none', 'removed', 'none'], 'half of a split is unreported');
+  }
+});
