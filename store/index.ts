@@ -44,5 +44,5 @@
  * store.ts connects these parts without depending on a process, so that the simulator can run them.
  * store_server.ts adds directories, sockets and RocksDB, and run_store.ts adds flags and signals.
  *
- * Limitations: the staleness of a stale read is not bounded, and replica tombstones are never removed.
+ * Limitations: the staleness of a stale read is not bounded.
  */

@@ -259,6 +259,8 @@ export const droppedKeyspacesMax = 64;
 export const tombstonesPerBatchMax = 128;
 /** The interval at which a store asks placement about empty replicas and tombstones, in milliseconds. */
 export const replicaQueryMs = 1_000;
+/** How long a tombstone is kept before placement is asked about it, and between queries, in milliseconds. */
+export const tombstoneRetentionMs = 5 * 60_000;
 /** The replicas of each kind in one such query. The others wait for the next one. */
 export const queriedReplicasMax = 256;
 /** Concurrent queries to placement about stale replicas. The others wait for the next check. */

@@ -88,6 +88,7 @@ export class Store {
     await store.catalog.load();
     await store.replicas.leaderRanks.load();
     await store.replicas.contradictions.load();
+    await store.replicas.tombstones.load();
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
     await store.#restored.load();

@@ -13,7 +13,7 @@
  *   7  the lineage of a standby, and the address of its peer
  *   8  placement drops a large keyspace with several commands
  *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
- *  10  policies for ranges of keys
+ *  10  policies for ranges of keys; stores delete the tombstones of replicas
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -88,6 +88,9 @@ export const timelineVersion = 9;
 
 /** The first version in which session ids follow the clock, and a restore skips all kinds of ids. */
 export const uniqueIdsVersion = 9;
+
+/** The first version in which stores delete the tombstones of replicas, and keep a watermark instead. */
+export const tombstoneDeletionVersion = 10;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -64,7 +64,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   let starting: Promise<void>[] = [];
   for await (const { shardId, record } of replicaRecords(engine)) {
     if (record.state === ReplicaState.TOMBSTONE) {
-      replicas.addTombstone(shardId, record.replicaId);
+      replicas.tombstones.add(shardId, record.replicaId, record.shard?.keyspaceId ?? 0);
       if (raftLog.group(shardId) !== undefined) drops.push({ kind: 'drop', groupId: shardId });
       continue;
     }

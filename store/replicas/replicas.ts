@@ -26,6 +26,7 @@ import { Contradictions } from './contradictions.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges } from './held_ranges.js';
+import { type Tombstone, Tombstones } from './tombstones.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
 import type { TimeSource } from '../clock/leader_clock.js';
@@ -35,7 +36,7 @@ import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
 import { LeaderRanks } from '../placement/leader_ranks.js';
 import type { StoreParts } from '../store_parts.js';
 
-type ReplicaEntry =
+type PresentEntry =
   | {
       readonly kind: 'running';
       readonly replicaId: number;
@@ -47,23 +48,26 @@ type ReplicaEntry =
   /** Reserved for a replica whose peer is about to be started. */
   | { readonly kind: 'reserved'; readonly replicaId: number }
   /** It has lost votes, log entries or applied data, or was contradicted. It must neither vote nor serve. */
-  | { readonly kind: 'quarantined'; readonly replicaId: number; readonly machine: ShardStateMachine }
-  | { readonly kind: 'tombstone'; readonly replicaId: number };
+  | { readonly kind: 'quarantined'; readonly replicaId: number; readonly machine: ShardStateMachine };
 
-/** The state of each shard on this store. Tombstones accumulate forever, so they are in a separate map. */
+type ReplicaEntry = PresentEntry | Tombstone;
+
+/** The state of each shard on this store. */
 class ReplicaEntries {
-  /** All but the tombstones. */
-  readonly present = new Map<number, ReplicaEntry>();
-  readonly #tombstones = new Map<number, ReplicaEntry>();
+  readonly present = new Map<number, PresentEntry>();
+  readonly #tombstones: Tombstones;
+
+  constructor(tombstones: Tombstones) {
+    this.#tombstones = tombstones;
+  }
 
   get(shardId: number): ReplicaEntry | undefined {
     return this.present.get(shardId) ?? this.#tombstones.get(shardId);
   }
 
-  set(shardId: number, entry: ReplicaEntry): void {
-    const [to, from] = entry.kind === 'tombstone' ? [this.#tombstones, this.present] : [this.present, this.#tombstones];
-    from.delete(shardId);
-    to.set(shardId, entry);
+  set(shardId: number, entry: PresentEntry): void {
+    this.#tombstones.replace(shardId);
+    this.present.set(shardId, entry);
   }
 }
 
@@ -112,7 +116,7 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  *
  * A replica's record is written to the engine before its peer runs, and synced before the peer responds to
  * anything. (The child of a split is an exception, because replaying the split recreates it.) A tombstone
- * keeps the replica's id, so that delayed messages cannot recreate it (INV-43).
+ * keeps the replica's id, so that delayed messages cannot recreate it (INV-43, tombstones.ts).
  */
 export class Replicas implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
@@ -122,6 +126,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly leaderRanks: LeaderRanks;
   readonly contradictions: Contradictions;
+  readonly tombstones: Tombstones;
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -131,7 +136,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly historyChanged: (shardId: number) => void;
   readonly #multi: MultiRaft<WriteOutcome>;
   readonly #options: ReplicasOptions;
-  readonly #entries = new ReplicaEntries();
+  readonly #entries: ReplicaEntries;
   /** Destroyed replicas to which a leader still sends messages, with the time of the last one. */
   readonly #addressed = new Map<number, { readonly replicaId: number; readonly atMs: number }>();
   /**
@@ -148,6 +153,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.engine = options.engine;
     this.leaderRanks = new LeaderRanks(options.engine);
     this.contradictions = new Contradictions(options.engine);
+    this.tombstones = new Tombstones(options.engine, options.runtime, options.time.clusterVersion);
+    this.#entries = new ReplicaEntries(this.tombstones);
     this.fail = options.fatal;
     this.takeChecksum = options.onChecksumRequest;
     this.locksChanged = options.locksChanged;
@@ -206,11 +213,6 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       if (atMs >= since && !this.#entries.present.has(shardId)) yield { shardId, replicaId };
       else this.#addressed.delete(shardId);
     }
-  }
-
-  /** Registers a tombstone found on disk. */
-  addTombstone(shardId: number, replicaId: number): void {
-    this.#entries.set(shardId, { kind: 'tombstone', replicaId });
   }
 
   /** Starts the peer of a replica whose record is in the engine. */
@@ -314,7 +316,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   #blocker(shard: Shard, replicaId: number): string | null {
     const overlapping = this.ranges.overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 1);
-    return this.#occupant(shard.shardId, replicaId) ?? (overlapping.length > 0 ? 'RANGE_OVERLAP' : null);
+    const blocker = this.#occupant(shard.shardId, replicaId) ?? (overlapping.length > 0 ? 'RANGE_OVERLAP' : null);
+    return blocker ?? (this.tombstones.admit(shard.shardId, replicaId) ? null : 'REPLICA_UNCONFIRMED');
   }
 
   /** Returns what prevents creating this replica, or null. An uninitialized replica can be replaced. */
@@ -373,9 +376,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** Drops the log of a replica whose tombstone is durable. */
-  async forget({ shardId, replicaId }: ShardStateMachine): Promise<void> {
+  async forget({ shardId, replicaId, shard }: ShardStateMachine): Promise<void> {
     await this.#multi.removeGroup(shardId);
-    this.#entries.set(shardId, { kind: 'tombstone', replicaId });
+    this.#entries.present.delete(shardId);
+    this.tombstones.add(shardId, replicaId, shard.keyspaceId);
     this.#claims.delete(shardId);
     this.#options.changed(shardId);
     this.contradictions.delete(replicaId).catch(this.fail);
@@ -458,7 +462,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       void this.destroy(groupId, existing.replicaId).catch(this.fail);
       return;
     }
-    const entry: ReplicaEntry = { kind: 'arriving', replicaId: message.to };
+    if (!this.tombstones.admit(groupId, message.to)) return;
+    const entry: PresentEntry = { kind: 'arriving', replicaId: message.to };
     this.#entries.set(groupId, entry);
     const shard = Shard.fromPartial({ shardId: groupId });
     const spec = { replicaId: message.to, shard, applied: { index: 0, term: 0 }, state: new ShardState() };

@@ -90,11 +90,13 @@ export class StaleReplicas {
   takeQueries(): HeldReplica[] {
     const { replicas } = this.#options;
     const empty = [...replicas.leaderless(staleReplicaMs)].filter((one) => this.#findEmpty(one) !== undefined);
-    return empty.slice(0, queriedReplicasMax).map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
+    const queries = empty.slice(0, queriedReplicasMax).map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
+    return [...queries, ...replicas.tombstones.takeQueries()];
   }
 
   async applyVerdicts(verdicts: ReplicaVerdicts): Promise<void> {
     const { replicas, logger } = this.#options;
+    await replicas.tombstones.applyVerdicts(verdicts);
     // Placement may have received a query twice.
     const empty = [...new Set(verdicts.removed.flatMap((one) => this.#findEmpty(one) ?? []))];
     if (empty.length === 0) return;

@@ -1,0 +1,123 @@
+import type { Runtime } from '../../src/base/runtime.js';
+import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { tombstoneDeletionVersion } from '../../src/model/cluster_version.js';
+import type { Engine } from '../../src/storage/engine.js';
+import { replicaKey, storeKey } from '../../src/storage/keys.js';
+import type { TimeSource } from '../clock/leader_clock.js';
+import { queriedReplicasMax, tombstoneRetentionMs } from '../limits.js';
+
+const watermarkKey = storeKey('tombstone-watermark');
+
+export interface Tombstone {
+  readonly kind: 'tombstone';
+  readonly replicaId: number;
+  /** 0 if the replica never had a snapshot. */
+  readonly keyspaceId: number;
+  /** When it was written or loaded, or when placement was last asked about it. */
+  readonly sinceMs: number;
+  readonly isQueried: boolean;
+}
+
+/**
+ * The tombstones of a store's destroyed replicas. A replica that a late message created again would have
+ * forgotten its votes and its log, so a tombstone keeps its id from being used again (INV-43).
+ *
+ * A tombstone is deleted when it has been kept for tombstoneRetentionMs, and placement then confirms that the
+ * replica was removed. No time limit holds for the messages of a paused process, so one durable number takes
+ * the place of all deleted tombstones: the highest of their replica ids, the watermark. A replica at or below
+ * it is created only after placement has confirmed that it is a member. Ids increase, so that is rare.
+ *
+ * A split needs no confirmation, because its new replica cannot have had entries before the store applied it.
+ */
+export class Tombstones {
+  readonly #engine: Engine;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  readonly #clusterVersion: TimeSource['clusterVersion'];
+  /** By shard, in the order of `sinceMs`. */
+  readonly #byShard = new Map<number, Tombstone>();
+  #watermark = 0;
+  /** The shards of the replicas that wait for a confirmation, by replica id. */
+  readonly #unconfirmed = new Map<number, number>();
+  /** The ids of confirmed members that have not been created yet, oldest first. */
+  readonly #confirmed = new Set<number>();
+
+  constructor(engine: Engine, runtime: Pick<Runtime, 'nowMs'>, clusterVersion: TimeSource['clusterVersion']) {
+    this.#engine = engine;
+    this.#runtime = runtime;
+    this.#clusterVersion = clusterVersion;
+  }
+
+  get size(): number {
+    return this.#byShard.size;
+  }
+
+  async load(): Promise<void> {
+    const [row] = await this.#engine.getMany([watermarkKey]);
+    this.#watermark = Number(row?.toString() ?? 0);
+  }
+
+  get(shardId: number): Tombstone | undefined {
+    return this.#byShard.get(shardId);
+  }
+
+  /** Registers a tombstone that is durable, and whose replica has no Raft log any more. */
+  add(shardId: number, replicaId: number, keyspaceId: number): void {
+    this.#putLast(shardId, { kind: 'tombstone', replicaId, keyspaceId, isQueried: false });
+  }
+
+  /** Called when a later replica of the shard is created, whose record overwrites the tombstone. */
+  replace(shardId: number): void {
+    this.#byShard.delete(shardId);
+  }
+
+  /** Whether a replica without a tombstone may be created now. If not, placement is asked about it. */
+  admit(shardId: number, replicaId: number): boolean {
+    if (replicaId > this.#watermark || this.#confirmed.delete(replicaId)) return true;
+    if (this.#unconfirmed.size < queriedReplicasMax) this.#unconfirmed.set(replicaId, shardId);
+    return false;
+  }
+
+  /** Returns the replicas that wait for a confirmation, and those whose tombstones are due. */
+  takeQueries(): HeldReplica[] {
+    const waiting = [...this.#unconfirmed].map(([replicaId, shardId]) => toQuery(shardId, replicaId, 0));
+    this.#unconfirmed.clear();
+    // An earlier release would ignore the watermark.
+    if (this.#clusterVersion.current.active < tombstoneDeletionVersion) return waiting;
+    const dueMs = this.#runtime.nowMs() - tombstoneRetentionMs;
+    const due: [number, Tombstone][] = [];
+    for (const entry of this.#byShard) if (entry[1].sinceMs > dueMs || due.push(entry) === queriedReplicasMax) break;
+    for (const [shardId, tombstone] of due) this.#putLast(shardId, { ...tombstone, isQueried: true });
+    return [...waiting, ...due.map(([shardId, { replicaId, keyspaceId }]) => toQuery(shardId, replicaId, keyspaceId))];
+  }
+
+  /** Rejects only if the engine has failed. */
+  async applyVerdicts({ members, removed }: ReplicaVerdicts): Promise<void> {
+    for (const { replicaId } of members) this.#confirmed.add(replicaId);
+    for (const replicaId of this.#confirmed)
+      if (this.#confirmed.size > queriedReplicasMax) this.#confirmed.delete(replicaId);
+    const deleted: number[] = [];
+    for (const { shardId, replicaId } of removed) {
+      this.#confirmed.delete(replicaId);
+      const tombstone = this.#byShard.get(shardId);
+      if (tombstone?.replicaId !== replicaId || !tombstone.isQueried) continue;
+      this.#byShard.delete(shardId);
+      this.#watermark = Math.max(this.#watermark, replicaId);
+      deleted.push(shardId);
+    }
+    if (deleted.length === 0) return;
+    // The batch is atomic, so it needs no sync: a crash leaves the tombstones or the watermark.
+    const batch = this.#engine.newBatch();
+    for (const shardId of deleted) batch.delete(replicaKey(shardId));
+    batch.put(watermarkKey, Buffer.from(String(this.#watermark)));
+    await this.#engine.write(batch);
+  }
+
+  #putLast(shardId: number, tombstone: Omit<Tombstone, 'sinceMs'>): void {
+    this.#byShard.delete(shardId);
+    this.#byShard.set(shardId, { ...tombstone, sinceMs: this.#runtime.nowMs() });
+  }
+}
+
+function toQuery(shardId: number, replicaId: number, keyspaceId: number): HeldReplica {
+  return { shardId, replicaId, keyspaceId, epoch: undefined };
+}
