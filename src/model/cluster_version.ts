@@ -13,7 +13,8 @@
  *   7  the lineage of a standby, and the address of its peer
  *   8  placement drops a large keyspace with several commands
  *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
- *  10  policies for ranges of keys; stores delete the tombstones of replicas
+ *  10  policies for ranges of keys; stores delete the tombstones of replicas; old evictions of
+ *      sessions count as expiries
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -91,6 +92,9 @@ export const uniqueIdsVersion = 9;
 
 /** The first version in which stores delete the tombstones of replicas, and keep a watermark instead. */
 export const tombstoneDeletionVersion = 10;
+
+/** The first version in which an old eviction of a session no longer affects recent retries. */
+export const evictionAgingVersion = 10;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -74,6 +74,7 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
     record.reports.length > 0 ||
     record.history !== undefined ||
     record.mirror !== undefined ||
+    record.droppedIndex !== undefined ||
     record.keyWatermarks.length + record.rollbacks.length + record.timelines.length > 0
   )
     return Buffer.from(SessionRecord.encode(record).finish());

@@ -52,7 +52,9 @@ export function mergeSessions(
     const session = mergeSession(existing ?? emptyRecord, other ?? emptyRecord, boundary);
     // The source's log indexes mean nothing in this log.
     const lastIndex = other === undefined ? session.lastIndex : index;
-    merged.set(sessionId, { ...session, lastIndex, expiredBefore, droppedBefore: session.droppedBefore || isLost });
+    const droppedBefore = session.droppedBefore || isLost;
+    // The source's evictions may be younger than the target's date, so all are dated again.
+    merged.set(sessionId, { ...session, lastIndex, expiredBefore, droppedBefore, droppedIndex: undefined });
   }
   const expiredUpTo = new SessionOwners([...ourIds.expiredUpTo, ...theirIds.expiredUpTo]).droppedIds();
   return SessionTable.load(merged, { droppedUpTo: new SessionOwners(lost).droppedIds(), expiredUpTo });

@@ -40,6 +40,17 @@ export class SessionOwners {
     return [...this.#droppedUpTo.values()].sort((a, b) => a - b);
   }
 
+  get hasDropped(): boolean {
+    return this.#droppedUpTo.size > 0;
+  }
+
+  /** Returns droppedIds() and forgets them. */
+  takeDroppedIds(): number[] {
+    const ids = this.droppedIds();
+    this.#droppedUpTo.clear();
+    return ids;
+  }
+
   /** Returns a predicate for the sessions that may be evicted: those of the users with the most sessions. */
   evictionFilter(): (sessionId: number) => boolean {
     const most = Math.max(...this.#sessions.values());

@@ -1,4 +1,4 @@
-import { sessionExpiryVersion } from '../../src/model/cluster_version.js';
+import { evictionAgingVersion, sessionExpiryVersion } from '../../src/model/cluster_version.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import { sessionExpiriesPerSweepMax, sessionIdleMs } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
@@ -18,17 +18,22 @@ interface Checkpoint {
   readonly atMs: number;
 }
 
+type SweepCommand = Extract<Parameters<typeof proposeAdmin>[1], { $case: 'expireSessions' | 'ageEvictions' }>;
+
 /**
- * Expires the sessions of clients that have stopped writing to a shard (session_table.ts).
+ * Expires the sessions of clients that have stopped writing to a shard, and ages the evictions of sessions
+ * (session_table.ts).
  *
- * A session that has not been used since a checkpoint is at least as old as that checkpoint. The leader
- * proposes the checkpoint's index, so all replicas drop the same sessions, and no wall clock is involved.
- * Followers keep checkpoints too, so that a new leader can continue. A shard without sessions costs no entry
- * and keeps hibernating.
+ * A session that has not been used since a checkpoint is at least as old as that checkpoint, and so is an
+ * eviction that was dated before it. The leader proposes the checkpoint's index, so all replicas make the
+ * same change, and no wall clock is involved. Followers keep checkpoints too, so that a new leader can
+ * continue. A checkpoint stays until its command is applied, so the next sweep repeats a failed proposal. A
+ * shard without sessions and evictions costs no entry and keeps hibernating.
  */
 export class SessionSweeper {
   readonly #options: SessionSweeperOptions;
-  readonly #checkpoints = new WeakMap<ShardStateMachine, Checkpoint>();
+  readonly #useCheckpoints = new WeakMap<ShardStateMachine, Checkpoint>();
+  readonly #evictionCheckpoints = new WeakMap<ShardStateMachine, Checkpoint>();
 
   constructor(options: SessionSweeperOptions) {
     this.#options = options;
@@ -36,22 +41,42 @@ export class SessionSweeper {
 
   sweep(): void {
     const { runtime, replicas, clusterVersion } = this.#options;
-    if (clusterVersion.current.active < sessionExpiryVersion) return;
+    const { active } = clusterVersion.current;
+    if (active < sessionExpiryVersion) return;
     const nowMs = runtime.nowMs();
     let proposalsLeft = sessionExpiriesPerSweepMax;
+    const propose = (machine: ShardStateMachine, command: SweepCommand | null): void => {
+      if (command === null) return;
+      const group = replicas.group(machine.shardId);
+      if (group?.isLeader() !== true || machine.isMerging || proposalsLeft-- <= 0) return;
+      proposeAdmin(group, command, () => undefined);
+    };
     for (const machine of replicas.machines()) {
-      const checkpoint = this.#checkpoints.get(machine);
-      if (checkpoint !== undefined && nowMs - checkpoint.atMs < sessionIdleMs) continue;
-      const { oldestUse } = machine.state.sessions;
-      if (oldestUse === null) this.#checkpoints.delete(machine);
-      else if (checkpoint === undefined || checkpoint.index < oldestUse) {
-        this.#checkpoints.set(machine, { index: machine.applied.index, atMs: nowMs });
-      } else {
-        const group = replicas.group(machine.shardId);
-        if (group?.isLeader() !== true || machine.isMerging || proposalsLeft-- <= 0) continue;
-        // The checkpoint stays until its sessions are deleted, so the next sweep repeats a failed proposal.
-        proposeAdmin(group, { $case: 'expireSessions', value: { lastIndex: checkpoint.index } }, () => undefined);
-      }
+      propose(machine, this.#planExpiry(machine, nowMs));
+      if (active >= evictionAgingVersion) propose(machine, this.#planAging(machine, nowMs));
     }
+  }
+
+  #planExpiry(machine: ShardStateMachine, nowMs: number): SweepCommand | null {
+    const checkpoint = this.#useCheckpoints.get(machine);
+    if (checkpoint !== undefined && nowMs - checkpoint.atMs < sessionIdleMs) return null;
+    const { oldestUse } = machine.state.sessions;
+    if (oldestUse === null) this.#useCheckpoints.delete(machine);
+    else if (checkpoint === undefined || checkpoint.index < oldestUse) {
+      this.#useCheckpoints.set(machine, { index: machine.applied.index, atMs: nowMs });
+    } else return { $case: 'expireSessions', value: { lastIndex: checkpoint.index } };
+    return null;
+  }
+
+  #planAging(machine: ShardStateMachine, nowMs: number): SweepCommand | null {
+    const dates = machine.state.sessions.findEvictionDates();
+    if (dates === null) return null;
+    const checkpoint = this.#evictionCheckpoints.get(machine);
+    if (checkpoint === undefined || checkpoint.index < dates.oldestIndex) {
+      this.#evictionCheckpoints.set(machine, { index: machine.applied.index, atMs: nowMs });
+    } else if (nowMs - checkpoint.atMs >= sessionIdleMs) {
+      return { $case: 'ageEvictions', value: { lastIndex: checkpoint.index } };
+    }
+    return dates.hasUndated ? { $case: 'ageEvictions', value: { lastIndex: 0 } } : null;
   }
 }

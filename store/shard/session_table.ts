@@ -46,6 +46,10 @@ import type { ClockRecord } from './shard_clock.js';
  * of a retry with `isRecent` is too young to have been in an expired session. A client that writes rarely
  * thus keeps its safe retries.
  *
+ * An eviction that is as old as an expiry cannot have lost a recent write either, so it then counts as one
+ * (ageEvictions). Otherwise one burst of new sessions would cost all older ones their safe retries forever.
+ * Clients need not change their session, which also orders their writes and names their transactions.
+ *
  * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
  * write, and its mutation results if the client requested them.
  *
@@ -56,12 +60,19 @@ import type { ClockRecord } from './shard_clock.js';
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
 /** The highest id of each user's evicted sessions, and of each user's expired ones. */
-export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'expiredUpTo'>;
+export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'droppedIndex' | 'expiredUpTo'>;
+
+/** The evictions that still affect recent retries. */
+export interface EvictionDates {
+  /** The lowest log index with which one is dated, or Infinity if none is. */
+  readonly oldestIndex: number;
+  readonly hasUndated: boolean;
+}
 
 /** A session's row without the fields that only other rows use, to save memory across many sessions. */
 interface Session extends Omit<
   SessionRecord,
-  keyof ClockRecord | keyof ForgottenIds | 'mayExpire' | 'history' | 'rollbacks' | 'timelines'
+  keyof ClockRecord | 'droppedUpTo' | 'expiredUpTo' | 'mayExpire' | 'history' | 'rollbacks' | 'timelines'
 > {
   reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
 }
@@ -91,6 +102,7 @@ const defaultLimits: SessionLimits = { sessions: shardSessionsMax, sequences: se
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
 const noSessions = new Map<number, Session>();
 const noMutationResults: readonly MutationResult[] = [];
+const undated = { droppedIndex: undefined } as const;
 /** The default record. Its empty lists are shared too. */
 export const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
@@ -106,6 +118,8 @@ export class SessionTable {
   #owners: SessionOwners | null = null;
   /** The highest expired id of each user. Null until a session has expired. */
   #expired: SessionOwners | null = null;
+  /** A log index after the latest eviction, or undefined until ageEvictions() has dated it. */
+  #droppedIndex: number | undefined;
 
   constructor(limits: SessionLimits = defaultLimits) {
     this.#limits = limits;
@@ -116,15 +130,19 @@ export class SessionTable {
     const table = new SessionTable(limits);
     if (forgotten.droppedUpTo.length > 0) table.#owners = new SessionOwners(forgotten.droppedUpTo);
     if (forgotten.expiredUpTo.length > 0) table.#expired = new SessionOwners(forgotten.expiredUpTo);
+    table.#droppedIndex = forgotten.droppedIndex;
     const sorted = [...rows].sort((a, b) => a[1].lastIndex - b[1].lastIndex || a[0] - b[0]);
     for (const [sessionId, record] of sorted) table.#begin(sessionId, record);
     return table;
   }
 
-  /** Copies the table for the new shard of a split. All sessions get `firstIndex` as their last use. */
+  /**
+   * Copies the table for the new shard of a split. That shard has its own log, so all sessions get
+   * `firstIndex` as their last use, and evictions lose their dates.
+   */
   copyFor(firstIndex: number): SessionTable {
-    const rows = [...this.rows()].map(([id, row]) => [id, { ...row, lastIndex: firstIndex }] as const);
-    return SessionTable.load(rows, this.forgottenIds(), this.#limits);
+    const rows = [...this.rows()].map(([id, row]) => [id, { ...row, ...undated, lastIndex: firstIndex }] as const);
+    return SessionTable.load(rows, { ...this.forgottenIds(), ...undated }, this.#limits);
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
@@ -201,6 +219,42 @@ export class SessionTable {
     this.#sessions = noSessions;
   }
 
+  /** Returns null if no eviction affects recent retries. */
+  findEvictionDates(): EvictionDates | null {
+    // A session has `droppedBefore` only while the table has evicted ids.
+    if (this.#owners?.hasDropped !== true) return null;
+    let oldestIndex = this.#droppedIndex ?? Infinity;
+    let hasUndated = this.#droppedIndex === undefined;
+    for (const { droppedBefore, droppedIndex } of this.#sessions.values()) {
+      if (droppedIndex !== undefined) oldestIndex = Math.min(oldestIndex, droppedIndex);
+      else hasUndated ||= droppedBefore;
+    }
+    return { oldestIndex, hasUndated };
+  }
+
+  /**
+   * Turns the evictions that are dated up to `lastIndex` into expiries, and dates the undated ones with
+   * `index`. A recreated session has its own date, so it recovers even if the shard never stops evicting.
+   */
+  ageEvictions(lastIndex: number, index: number): void {
+    if (this.#owners?.hasDropped !== true) return;
+    const areAllOld = (this.#droppedIndex ?? Infinity) <= lastIndex;
+    for (const [sessionId, session] of this.#sessions) {
+      if (!session.droppedBefore) continue;
+      if (areAllOld || (session.droppedIndex ?? Infinity) <= lastIndex) {
+        session.droppedBefore = false;
+        session.droppedIndex = undefined;
+        session.expiredBefore = true;
+      } else if (session.droppedIndex === undefined) session.droppedIndex = index;
+      else continue;
+      this.#changed(sessionId);
+    }
+    this.#droppedIndex = areAllOld ? undefined : (this.#droppedIndex ?? index);
+    if (!areAllOld) return;
+    for (const sessionId of this.#owners.takeDroppedIds())
+      (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
+  }
+
   #mayHaveExpired(sessionId: number): boolean {
     return this.#expired?.mayHaveDropped(sessionId) ?? false;
   }
@@ -234,6 +288,7 @@ export class SessionTable {
         reports.length === 0 ? emptyRecord.reports : reports.map((r) => ({ ...r, findings: copyResults(r.findings) })),
       lastIndex,
       droppedBefore,
+      droppedIndex: record.droppedIndex,
       expiredBefore: record.expiredBefore,
       // The keys are copied, because they may be views of a row.
       keyWatermarks:
@@ -275,6 +330,7 @@ export class SessionTable {
   forgottenIds(): ForgottenIds {
     return {
       droppedUpTo: this.#owners?.droppedIds() ?? emptyRecord.droppedUpTo,
+      droppedIndex: this.#droppedIndex,
       expiredUpTo: this.#expired?.droppedIds() ?? emptyRecord.expiredUpTo,
     };
   }
@@ -299,6 +355,7 @@ export class SessionTable {
     if (oldest === this.#newest) this.#newest = 0;
     owners.remove(oldest);
     owners.noteDropped(oldest);
+    this.#droppedIndex = undefined;
     this.#changed(oldest);
   }
 }
@@ -315,6 +372,7 @@ function toRecord(session: Session): SessionRecord {
     reports,
     lastIndex,
     droppedBefore,
+    droppedIndex: session.droppedIndex,
     expiredBefore: session.expiredBefore,
     expiredUpTo: emptyRecord.expiredUpTo,
     clock,

@@ -71,6 +71,12 @@ export class ShardState {
     return this.#sessions;
   }
 
+  /** See SessionTable.ageEvictions(), whose result is partly stored in the header. */
+  ageEvictions(lastIndex: number, index: number): void {
+    this.#isHeaderChanged ||= this.#sessions.findEvictionDates() !== null;
+    this.#sessions.ageEvictions(lastIndex, index);
+  }
+
   /** The state of the shard's change log, or null if it keeps none (../history/shard_history.ts). */
   get history(): ShardHistory | null {
     return this.#history;
@@ -192,11 +198,12 @@ export class ShardState {
 
   #header(): SessionRecord {
     const { clock, timeMs, timeEpoch } = this.#clock.toRecord();
-    const { droppedUpTo, expiredUpTo } = this.#sessions.forgottenIds();
+    const { droppedUpTo, droppedIndex, expiredUpTo } = this.#sessions.forgottenIds();
     const rollbacks = [...this.rollbacks.list(clock)];
     return {
       ...emptyRecord,
       droppedUpTo,
+      droppedIndex,
       expiredUpTo,
       clock,
       timeMs,

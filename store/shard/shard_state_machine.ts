@@ -410,9 +410,11 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'rollbackMerge':
         return this.#changeTo(rollbackMerge(this.#current, command.value.epoch));
       case 'expireSessions':
+      case 'ageEvictions':
         // The sessions of a merging shard must not change, because stores absorb it at different positions.
         if (this.isMerging) return { kind: 'refused', reason: 'merging' };
-        this.#state.sessions.expire(command.value.lastIndex);
+        if (command.$case === 'expireSessions') this.#state.sessions.expire(command.value.lastIndex);
+        else this.#state.ageEvictions(command.value.lastIndex, this.#appliedIndex);
         return { kind: 'changed', shard: this.#current };
       case 'repairTime':
         return { kind: 'repairTime' };

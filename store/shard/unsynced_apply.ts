@@ -15,6 +15,7 @@ function isSelfContained(adminCommand: Buffer): boolean {
   switch (decodeAdmin(adminCommand).$case) {
     case 'checksum':
     case 'expireSessions':
+    case 'ageEvictions':
     case 'history':
     case 'mirror':
     case 'timeline':

@@ -28,6 +28,7 @@ t.test('the session encoder writes every field exactly as the generated code doe
     lastIndex: number,
     refused: fc.array(number, { maxLength: 5 }),
     droppedBefore: fc.boolean(),
+    droppedIndex: fc.option(number, { nil: undefined, freq: 2 }),
     revisions: fc.array(number, { maxLength: 5 }),
     reports: fc.array(report, { maxLength: 2 }),
     clock: number,

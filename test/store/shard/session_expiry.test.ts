@@ -8,12 +8,11 @@ import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { assertMatch } from '../../support/assertions.js';
+import { idle } from '../support/idle_stores.js';
 import { set } from '../support/machine_driver.js';
-import { first, retry, sessionsIn, took } from '../support/session_writes.js';
+import { first, recent, retry, sessionsIn, took } from '../support/session_writes.js';
 import { StoreWorld } from '../support/store_world.js';
 import { CrashableCluster } from '../../tools/salvage/support/crashed_cluster.js';
-
-const recent = (sessionId: number, sequence: number) => ({ ...retry(sessionId, sequence), isRecent: true });
 
 /** A table in which session 5 has expired and session 3 has not. */
 function afterExpiry(table = new SessionTable()): SessionTable {
@@ -25,15 +24,6 @@ function afterExpiry(table = new SessionTable()): SessionTable {
 
 function reloaded(state: ShardState): ShardState {
   return new ShardState([...state.rows()].map(([id, row]) => [id, SessionRecord.decode(encodeSessionRecord(row))]));
-}
-
-/** Lets time pass on suspended stores, which is much cheaper than their ticks. Then lets them sweep. */
-async function idle(world: StoreWorld, ms: number): Promise<void> {
-  const runtimes = [1, 2, 3].map((id) => world.store(id).runtime);
-  for (const runtime of runtimes) runtime.pause();
-  await world.clock.advance(ms);
-  for (const runtime of runtimes) runtime.resume();
-  await world.clock.advance(2 * sessionSweepMs + 1_000);
 }
 
 function countSessions(world: StoreWorld): number[] {

@@ -10,6 +10,11 @@ export function retry(sessionId: number, sequence: number, partOf: readonly numb
   return { ...first(sessionId, sequence), retry: true, partOf };
 }
 
+/** A retry whose first attempt is young. */
+export function recent(sessionId: number, sequence: number): SessionWrite {
+  return { ...retry(sessionId, sequence), isRecent: true };
+}
+
 /** How many sessions a table remembers. */
 export function sessionsIn(table: SessionTable): number {
   return [...table.rows()].length;

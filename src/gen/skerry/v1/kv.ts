@@ -587,13 +587,24 @@ export interface AdminCommand {
     /** Cluster version 6. */
     | { $case: 'mirror'; value: MirrorCommand } //
     /** Cluster version 9. */
-    | { $case: 'timeline'; value: TimelineCommand }
+    | { $case: 'timeline'; value: TimelineCommand } //
+    /** Cluster version 10. */
+    | { $case: 'ageEvictions'; value: AgeEvictionsCommand }
     | undefined;
 }
 
 /** ExpireSessionsCommand drops the sessions of idle clients. It needs cluster version 3. */
 export interface ExpireSessionsCommand {
   /** The sessions that have not been used after this log index are dropped. */
+  lastIndex: number;
+}
+
+/**
+ * AgeEvictionsCommand makes old evictions of sessions count as expiries, which do not affect recent retries. It
+ * also dates the evictions that have no dropped_index yet with its own log index. It needs cluster version 10.
+ */
+export interface AgeEvictionsCommand {
+  /** The evictions with a dropped_index up to this one are old. */
   lastIndex: number;
 }
 
@@ -735,6 +746,11 @@ export interface SessionRecord {
   mirror?: ShardMirror | undefined;
   /** Only in the row of session 2^63: the timelines, in key order (cluster version 9). */
   timelines: TimelineSpan[];
+  /**
+   * A log index after the evictions that dropped_before, or dropped_up_to in session 0, stands for. It is absent
+   * until an AgeEvictionsCommand has dated them (cluster version 10).
+   */
+  droppedIndex?: number | undefined;
 }
 
 /** RollbackRecord makes a primary shard reject the commit of a transaction. */
@@ -4758,6 +4774,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'timeline':
         TimelineCommand.encode(message.command.value, writer.uint32(106).fork()).join();
         break;
+      case 'ageEvictions':
+        AgeEvictionsCommand.encode(message.command.value, writer.uint32(114).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4863,6 +4882,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'timeline', value: TimelineCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.command = { $case: 'ageEvictions', value: AgeEvictionsCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4947,6 +4974,12 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         }
         break;
       }
+      case 'ageEvictions': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'ageEvictions', value: AgeEvictionsCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -5002,6 +5035,61 @@ export const ExpireSessionsCommand: MessageFns<ExpireSessionsCommand> = {
   },
   fromPartial(object: DeepPartial<ExpireSessionsCommand>): ExpireSessionsCommand {
     const message = createBaseExpireSessionsCommand();
+    message.lastIndex = object.lastIndex ?? 0;
+    return message;
+  },
+};
+
+function createBaseAgeEvictionsCommand(): AgeEvictionsCommand {
+  return { lastIndex: 0 };
+}
+
+export const AgeEvictionsCommand: MessageFns<AgeEvictionsCommand> = {
+  encode(message: AgeEvictionsCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lastIndex !== 0) {
+      writer.uint32(8).uint64(message.lastIndex);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AgeEvictionsCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAgeEvictionsCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.lastIndex = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AgeEvictionsCommand>): AgeEvictionsCommand {
+    return AgeEvictionsCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AgeEvictionsCommand>): AgeEvictionsCommand {
+    const message = createBaseAgeEvictionsCommand();
     message.lastIndex = object.lastIndex ?? 0;
     return message;
   },
@@ -5678,6 +5766,7 @@ function createBaseSessionRecord(): SessionRecord {
     rollbacks: [],
     mirror: undefined,
     timelines: [],
+    droppedIndex: undefined,
   };
 }
 
@@ -5759,6 +5848,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     for (const v of message.timelines) {
       TimelineSpan.encode(v!, writer.uint32(154).fork()).join();
+    }
+    if (message.droppedIndex !== undefined) {
+      writer.uint32(160).uint64(message.droppedIndex);
     }
     return writer;
   },
@@ -5978,6 +6070,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.timelines.push(TimelineSpan.decode(reader, reader.uint32()));
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.droppedIndex = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6016,6 +6116,7 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.mirror =
       object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
     message.timelines = object.timelines?.map((e) => TimelineSpan.fromPartial(e)) || [];
+    message.droppedIndex = object.droppedIndex ?? undefined;
     return message;
   },
 };
