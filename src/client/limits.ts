@@ -69,6 +69,8 @@ export const overloadMemoryMs = 5_000;
 export const batchOpsMax = 128;
 /** The maximum outstanding operations per stream: inFlightOps, plus slots for the parts of split batches. */
 export const outstandingSlotsMax = 2 ** 18;
+/** The use count of a slot starts again after this one, so that the ids of operations stay below 2^53. */
+export const slotUsesMax: number = 2 ** 53 / outstandingSlotsMax - 1;
 /** The largest inFlightOps that a caller may choose. */
 export const inFlightOpsLimit = 65_536;
 /** A frame is sent once it reaches this size. One large operation may exceed it. */

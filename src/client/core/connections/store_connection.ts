@@ -65,7 +65,7 @@ export class StoreConnection {
   #isProbeDue = false;
   /** False from the time a write() signals backpressure until the stream drains. */
   #writable = true;
-  readonly #outstanding = new OutstandingOperations();
+  readonly #outstanding = new OutstandingOperations<Operation>();
   readonly #watches = new OpenWatches(() => this.#planFlush());
 
   constructor(target: StoreTarget, channel: StreamChannel, runtime: Runtime, router: Router) {
