@@ -281,8 +281,9 @@ class Connection {
       replies.forEach(deliver);
     });
     stream.once('end', () => {
-      // The server has finished the call and ignores anything more that the client sends.
-      if (!stream.closed) stream.close();
+      // The server ignores anything more that the client sends. A complete request needs no reset, which
+      // would count towards the server's limit on resets.
+      if (!stream.writableFinished) stream.close();
       end();
     });
     stream.once('close', () => {
@@ -294,6 +295,7 @@ class Connection {
       write: (message) => isFinished || stream.writableEnded || stream.write(frameMessage(message)),
       end: (message) => stream.end(frameMessage(message)),
       cancel: () => {
+        if (isFinished) return;
         isFinished = true;
         stream.close(constants.NGHTTP2_CANCEL);
       },

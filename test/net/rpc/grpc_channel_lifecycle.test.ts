@@ -1,12 +1,13 @@
 import dns from 'node:dns';
 import { once } from 'node:events';
-import { createServer as createHttp2Server, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
+import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { Runtime } from '../../../src/base/runtime.js';
 import type { RpcChannel } from '../../../src/net/rpc/channel.js';
 import { dialGrpc, type IsWorthWaiting } from '../../../src/net/rpc/grpc_channel.js';
+import { frameMessage } from '../../../src/net/rpc/grpc_format.js';
 import {
   closeGraceMs,
   connectAttemptMs,
@@ -16,6 +17,7 @@ import {
   slowAcceptMsMax,
   slowPingMsMax,
 } from '../../../src/net/rpc/limits.js';
+import { defaultResetLimits } from '../../../src/net/transport/limits.js';
 import { eventually } from '../../cluster/support.js';
 import { assertRejects } from '../../support/assertions.js';
 import { followClientSockets } from '../../support/client_sockets.js';
@@ -228,4 +230,34 @@ t.test('a request that cannot be serialized leaves no stream or timer behind', a
     [...timers.pending].map(({ dueMs }) => dueMs),
     [idlePingIntervalMs],
   );
+});
+
+const quickMethod = { ...echoMethod, path: '/test.Echo/Quick' };
+
+/** Completes the calls of quickMethod. Returns the server's sessions, including future ones. */
+function serveQuickCalls(server: Http2Server): ServerHttp2Session[] {
+  const sessions: ServerHttp2Session[] = [];
+  server.on('session', (session) => sessions.push(session.on('error', () => undefined)));
+  server.on('stream', (stream, headers) => {
+    if (headers[':path'] !== quickMethod.path) return;
+    stream.resume().once('end', () => {
+      stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true });
+      stream.once('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));
+      stream.end(frameMessage(Buffer.alloc(1)));
+    });
+  });
+  return sessions;
+}
+
+function callQuickly(channel: RpcChannel): Promise<Buffer> {
+  return channel.unary(quickMethod, Buffer.alloc(1), { timeoutMs: 60_000 });
+}
+
+t.test('finished calls are not reset, so the server keeps the connection', async (t) => {
+  const { server, channel } = await setUp(t);
+  const sessions = serveQuickCalls(server);
+  for (let calls = 0; calls < 2 * defaultResetLimits.streamResetBurst; calls += 50) {
+    await Promise.all(Array.from({ length: 50 }, () => callQuickly(channel)));
+  }
+  t.strictSame(sessions.map(({ closed, destroyed }) => closed || destroyed), [false]);
 });
