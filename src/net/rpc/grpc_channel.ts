@@ -11,6 +11,8 @@ import { protectSession } from './http2_workarounds.js';
 import {
   closeGraceMs,
   connectAttemptMs,
+  connectionCallsMax,
+  connectionResetsMax,
   idlePingIntervalMs,
   pingIntervalMs,
   pingTimeoutMs,
@@ -30,9 +32,10 @@ type LivenessCheck = 'ping' | 'call';
  */
 export type IsWorthWaiting = (address: string) => Promise<boolean>;
 
-interface Liveness {
+interface ConnectionOptions {
   readonly check: LivenessCheck;
   readonly isWorthWaiting: IsWorthWaiting | undefined;
+  readonly callsMax: number;
 }
 
 /** Returns a Dial for gRPC channels. They are unencrypted if `tls` is null. */
@@ -41,8 +44,9 @@ export function dialGrpc(
   tls: TlsDialler | null = null,
   check: LivenessCheck = 'ping',
   isWorthWaiting?: IsWorthWaiting,
+  callsMax = connectionCallsMax,
 ): Dial {
-  return (address) => new GrpcChannel(address, runtime, tls, { check, isWorthWaiting });
+  return (address) => new GrpcChannel(address, runtime, tls, { check, isWorthWaiting, callsMax });
 }
 
 /** A gRPC client built directly on node:http2. */
@@ -50,15 +54,17 @@ class GrpcChannel implements RpcChannel {
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
   readonly #tls: TlsDialler | null;
-  readonly #liveness: Liveness;
+  readonly #options: ConnectionOptions;
   #connection: Connection | null = null;
+  /** Worn-out connections. Each stays until its last call ends, so the open calls bound their number. */
+  readonly #retired = new Set<Connection>();
   #closed = false;
 
-  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, liveness: Liveness) {
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, options: ConnectionOptions) {
     this.#address = address;
     this.#runtime = runtime;
     this.#tls = tls;
-    this.#liveness = liveness;
+    this.#options = options;
   }
 
   connected(timeoutMs: number): Promise<string | null> {
@@ -118,6 +124,7 @@ class GrpcChannel implements RpcChannel {
   close(): void {
     this.#closed = true;
     this.#connection?.close();
+    for (const connection of this.#retired) connection.close();
   }
 
   #openStream<Reply>(
@@ -134,9 +141,16 @@ class GrpcChannel implements RpcChannel {
 
   /** Returns the current connection, replacing it first if it no longer accepts calls. */
   #currentConnection(): Connection {
-    if (this.#connection !== null && (this.#closed || !this.#connection.isExhausted)) return this.#connection;
-    this.#connection?.close();
-    this.#connection = new Connection(this.#address, this.#runtime, this.#tls, this.#liveness);
+    const current = this.#connection;
+    if (current !== null) {
+      if (this.#closed || !(current.isExhausted || current.isWornOut)) return current;
+      if (current.isExhausted) current.close();
+      else {
+        this.#retired.add(current);
+        current.retire(() => this.#retired.delete(current));
+      }
+    }
+    this.#connection = new Connection(this.#address, this.#runtime, this.#tls, this.#options);
     if (this.#closed) this.#connection.close();
     return this.#connection;
   }
@@ -172,7 +186,7 @@ class Connection {
   readonly ready: Promise<string | null>;
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
-  readonly #liveness: Liveness;
+  readonly #options: ConnectionOptions;
   readonly #socket: Socket;
   readonly #session: ClientHttp2Session;
   #resolveReady: (problem: string | null) => void = () => undefined;
@@ -184,11 +198,15 @@ class Connection {
   #timer: TimerHandle | null = null;
   /** Whether the timer waits for the next ping of an idle connection. */
   #isIdle = false;
+  #begunCalls = 0;
+  #cancelledCalls = 0;
+  /** Set once the connection is retired. It is called when the connection is destroyed. */
+  #onRetiredEnd: (() => void) | null = null;
 
-  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, liveness: Liveness) {
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null, options: ConnectionOptions) {
     this.#address = address;
     this.#runtime = runtime;
-    this.#liveness = liveness;
+    this.#options = options;
     this.ready = new Promise((resolve) => (this.#resolveReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
     if (!isAddress) this.#reason = 'its address is not host:port';
@@ -222,6 +240,17 @@ class Connection {
   /** True if new calls need a new connection. */
   get isExhausted(): boolean {
     return this.#state === 'draining' || this.#state === 'destroyed' || this.#session.closed || this.#session.destroyed;
+  }
+
+  /** True if the connection works, but further calls would bring it close to a limit of HTTP/2. */
+  get isWornOut(): boolean {
+    return this.#begunCalls >= this.#options.callsMax || this.#cancelledCalls >= connectionResetsMax;
+  }
+
+  /** Closes the connection after its last call. It is still pinged, so the calls need no time limit. */
+  retire(onEnd: () => void): void {
+    this.#onRetiredEnd = onEnd;
+    if (this.#calls.size === 0) this.#destroy('the connection was closed');
   }
 
   /** Closes the connection. Calls in flight have closeGraceMs to finish. */
@@ -258,6 +287,7 @@ class Connection {
     };
     const recordStatus = (received: IncomingHttpHeaders): void => void (status ??= parseStatus(received));
     this.#calls.add(end);
+    this.#begunCalls++;
     if (this.#state === 'open' && this.#isIdle) this.#schedulePing();
     stream.on('response', recordStatus);
     stream.on('trailers', recordStatus);
@@ -289,7 +319,8 @@ class Connection {
     stream.once('close', () => {
       end();
       this.#calls.delete(end);
-      if (this.#state === 'draining' && this.#calls.size === 0) this.#destroy('the connection was closed');
+      const isEnding = this.#state === 'draining' || this.#onRetiredEnd !== null;
+      if (isEnding && this.#calls.size === 0) this.#destroy('the connection was closed');
     });
     return {
       write: (message) => isFinished || stream.writableEnded || stream.write(frameMessage(message)),
@@ -297,6 +328,7 @@ class Connection {
       cancel: () => {
         if (isFinished) return;
         isFinished = true;
+        this.#cancelledCalls++;
         stream.close(constants.NGHTTP2_CANCEL);
       },
     };
@@ -325,6 +357,7 @@ class Connection {
     this.#state = 'destroyed';
     this.#reason ??= reason;
     this.#timer?.cancel();
+    this.#onRetiredEnd?.();
     this.#session.destroy();
     this.#resolveReady(`no connection to ${this.#address}: ${this.#reason}`);
     // This may be a callback of the session's native code, which still uses the socket.
@@ -348,7 +381,7 @@ class Connection {
       const onPong = (error: Error | null): void => {
         if (error === null && this.#state === 'open') this.#schedulePing();
       };
-      if (this.#liveness.check === 'ping') this.#session.ping(onPong);
+      if (this.#options.check === 'ping') this.#session.ping(onPong);
       else if (!this.#session.closed) this.#callHealthService(() => onPong(null));
     });
   }
@@ -359,14 +392,14 @@ class Connection {
   #awaitPong(): void {
     const { bytesRead } = this.#socket;
     this.#schedule(pingTimeoutMs, () => {
-      if (this.#liveness.check === 'call' && this.#socket.bytesRead > bytesRead) this.#awaitPong();
+      if (this.#options.check === 'call' && this.#socket.bytesRead > bytesRead) this.#awaitPong();
       else this.#handleSilence('no response to a ping', slowPingMsMax);
     });
   }
 
   /** Destroys the connection, unless its calls should wait for the server, for at most `leftMs`. */
   #handleSilence(reason: string, leftMs: number): void {
-    const { isWorthWaiting } = this.#liveness;
+    const { isWorthWaiting } = this.#options;
     if (isWorthWaiting === undefined || leftMs <= 0 || this.#calls.size === 0) {
       this.#destroy(reason);
       return;

@@ -19,3 +19,7 @@ export const slowAcceptMsMax = 30_000;
 export const closeGraceMs = 2_000;
 /** The HTTP/2 receive window. It holds many responses, so that the server rarely waits for credit. */
 export const receiveWindowBytes = 4 * 1024 * 1024;
+/** The calls of one connection, after which new calls use another one. HTTP/2 has 2^30 ids for them. */
+export const connectionCallsMax: number = 2 ** 29;
+/** The same for cancelled calls. A server on Node.js 20 ends the connection after 750 in a burst. */
+export const connectionResetsMax = 500;

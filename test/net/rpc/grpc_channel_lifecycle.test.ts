@@ -1,6 +1,11 @@
 import dns from 'node:dns';
 import { once } from 'node:events';
-import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
+import {
+  createServer as createHttp2Server,
+  type Http2Server,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
@@ -11,6 +16,7 @@ import { frameMessage } from '../../../src/net/rpc/grpc_format.js';
 import {
   closeGraceMs,
   connectAttemptMs,
+  connectionResetsMax,
   idlePingIntervalMs,
   pingIntervalMs,
   pingTimeoutMs,
@@ -55,7 +61,7 @@ async function listen(test: Test, server: Server): Promise<number> {
 }
 
 /** A channel to an HTTP/2 server that completes no call, through a relay that can stop forwarding. */
-async function setUp(test: Test, host = '127.0.0.1', isWorthWaiting?: IsWorthWaiting) {
+async function setUp(test: Test, host = '127.0.0.1', isWorthWaiting?: IsWorthWaiting, callsMax?: number) {
   const server = createHttp2Server();
   server.on('stream', (stream) => stream.on('error', () => undefined));
   const serverPort = await listen(test, server);
@@ -69,7 +75,7 @@ async function setUp(test: Test, host = '127.0.0.1', isWorthWaiting?: IsWorthWai
   const port = await listen(test, relay);
   const sockets = followClientSockets(test, port);
   const timers = new ManualTimers();
-  const channel = dialGrpc(timers, null, 'ping', isWorthWaiting)(`${host}:${port}`);
+  const channel = dialGrpc(timers, null, 'ping', isWorthWaiting, callsMax)(`${host}:${port}`);
   test.teardown(() => channel.close());
   const silence = (): void => relayed.forEach((socket) => socket.unpipe().resume());
   const released = async (): Promise<void> => {
@@ -259,5 +265,43 @@ t.test('finished calls are not reset, so the server keeps the connection', async
   for (let calls = 0; calls < 2 * defaultResetLimits.streamResetBurst; calls += 50) {
     await Promise.all(Array.from({ length: 50 }, () => callQuickly(channel)));
   }
-  t.strictSame(sessions.map(({ closed, destroyed }) => closed || destroyed), [false]);
+  t.strictSame(
+    sessions.map(({ closed, destroyed }) => closed || destroyed),
+    [false],
+  );
+});
+
+t.test('a connection is replaced before its stream ids run out, and stays until its last call ends', async (t) => {
+  const { server, channel, released } = await setUp(t, '127.0.0.1', undefined, 3);
+  const sessions = serveQuickCalls(server);
+  const closed = openStream(channel);
+  const [waiting] = (await once(server, 'stream')) as [ServerHttp2Stream];
+  for (let call = 0; call < 6; call++) await callQuickly(channel);
+  t.equal(sessions.length, 3);
+  waiting.respond({ ':status': 200, 'grpc-status': '0' }, { endStream: true });
+  t.equal(await closed, 'the other side ended the stream');
+  await eventually(
+    'both old connections are closed',
+    () => sessions.slice(0, 2).every((s) => s.destroyed) || null,
+    10_000,
+  );
+  channel.close();
+  await released();
+});
+
+t.test('cancelled calls do not end a call that waits, but close() does', async (t) => {
+  const { server, channel, timers, released } = await setUp(t);
+  const sessions = serveQuickCalls(server);
+  const closed = openStream(channel);
+  const handlers = { frame: () => undefined, closed: () => undefined };
+  for (let calls = 0; calls < 3 * connectionResetsMax; calls += 50) {
+    const streams = Array.from({ length: 50 }, () => channel.duplex(echoMethod, handlers));
+    await callQuickly(channel);
+    for (const stream of streams) stream.cancel();
+  }
+  t.equal(sessions.length, 3);
+  channel.close();
+  timers.advance(closeGraceMs);
+  t.match(await closed, /the channel was closed/);
+  await released();
 });
