@@ -12,13 +12,20 @@ import {
   PlacementService,
   type RegisterStoreRequest,
   type RegisterStoreResponse,
-  type StoreSessionRequest,
+  StoreSessionRequest,
   type StoreSessionResponse,
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/net/rpc/channel.js';
 import { MemberRotation } from '../../src/net/rpc/member_rotation.js';
 import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
+import { encodeMeasurements } from '../../src/net/wire/measurements.js';
 import { foreignPlacementLogMs, leaderQueryMs, placementDelays } from '../limits.js';
+
+/** All measurements of a store travel in this stream. */
+const storeSession = {
+  ...PlacementService.storeSession,
+  requestSerialize: (request: StoreSessionRequest) => encodeMeasurements(StoreSessionRequest, request),
+};
 
 const limits = { timeoutMs: placementCallTimeoutMs };
 
@@ -147,7 +154,7 @@ export class RpcPlacementConnector {
   }
 
   openSession(address: string, handlers: StreamHandlers<StoreSessionResponse>): RpcStream<StoreSessionRequest> {
-    return this.#channel(address).duplex(PlacementService.storeSession, handlers);
+    return this.#channel(address).duplex(storeSession, handlers);
   }
 
   close(): void {

@@ -1,4 +1,5 @@
 import { memberIds } from '../../../raft/confchange/conf_state.js';
+import { saturateUint32 } from '../../../net/wire/measurements.js';
 import { MsgType, type Message } from '../../../raft/message.js';
 import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_codec.js';
 import type { HostContext } from '../host_context.js';
@@ -118,7 +119,7 @@ export class Outbox {
     this.#host.counters.beatsSent++;
     this.#host.transport.sendHeartbeats(batch.hostId, {
       sequence: this.#sequence,
-      syncAgeMs: Math.min(Math.round(this.#host.syncAgeMs), 0xffff_ffff),
+      syncAgeMs: saturateUint32(Math.round(this.#host.syncAgeMs)),
       diskFull: this.#host.diskSpaceLevel !== 'enough',
       clock: this.#host.callbacks.clock?.sample(batch.hostId),
       ...takeRows(batch),
