@@ -84,7 +84,42 @@ const schedulerTimers: RealTimers = {
   },
 };
 
-export const realTimers: RealTimers = areTimersReal ? callbackTimers : schedulerTimers;
+/** Node.js treats a longer delay than this, about 25 days, as 1 ms. */
+const nativeDelayMsMax = 2 ** 31 - 1;
+
+/** Makes the timers accept any delay, by chaining several that are at most `stepMsMax` long. */
+export function withLongDelays(native: RealTimers, stepMsMax = nativeDelayMsMax): RealTimers {
+  const chain = (delayMs: number, fn: () => void, repeats: boolean, keepsProcess = true): Required<TimerHandle> => {
+    let timer: TimerHandle;
+    let leftMs = delayMs;
+    const wait = (): void => {
+      const stepMs = Math.min(leftMs, stepMsMax);
+      const next = (): void => {
+        leftMs -= stepMs;
+        const isDue = leftMs <= 0;
+        if (isDue) leftMs = delayMs;
+        if (!isDue || repeats) wait();
+        if (isDue) fn();
+      };
+      timer = native.timeout(stepMs, next, keepsProcess);
+    };
+    wait();
+    const unref = (): void => {
+      keepsProcess = false;
+      timer.cancel();
+      wait();
+    };
+    return { cancel: () => timer.cancel(), unref };
+  };
+  return {
+    timeout: (delayMs, fn, keepsProcess) =>
+      delayMs > stepMsMax ? chain(delayMs, fn, false, keepsProcess) : native.timeout(delayMs, fn, keepsProcess),
+    interval: (periodMs, fn) => (periodMs > stepMsMax ? chain(periodMs, fn, true) : native.interval(periodMs, fn)),
+    immediate: (fn) => native.immediate(fn),
+  };
+}
+
+export const realTimers: RealTimers = withLongDelays(areTimersReal ? callbackTimers : schedulerTimers);
 
 const nextTick = Reflect.get(process, 'nextTick');
 const afterMicrotasks: (fn: () => void) => unknown = isReal(['nextTick', nextTick])
