@@ -1,4 +1,5 @@
 import { failedPrecondition, keyLocked, serverIsBusy, type TypedError } from '../../src/model/wire_errors.js';
+import { isQueueNotification } from '../../src/net/wire/client_rows.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { clockCheckMs, clockProblemMs } from '../clock/limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -15,6 +16,7 @@ export function checkTime(clock: ClusterClock, machine: ShardStateMachine, write
   if (machine.isAwaitingRepair && takesLocks(write.step)) return keyLocked();
   for (const mutation of write.mutations) {
     if (!clock.isVerified) {
+      if (mutation.kind === 'set' && isQueueNotification(mutation.key, mutation.value)) continue;
       if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > 0) return clockUnverified();
     } else if ('expiresAtMs' in mutation && (mutation.expiresAtMs ?? 0) > 0) {
       const aheadMs = machine.aheadMs();

@@ -1,6 +1,6 @@
 /**
  * The rows in which clients keep locks, queue messages and idempotency records. Stores treat them as ordinary
- * entries, except that a keyspace at its quota must recognize them (store/quotas/write_growth.ts).
+ * entries, except in some checks, such as that of a quota (store/quotas/write_growth.ts).
  */
 
 /** The first bytes of their keys. The client's key_codec.ts has the whole key encoding. */
@@ -37,6 +37,11 @@ export function isLockRecord(value: Buffer): boolean {
 /** Whether a row is a lock or an entry in the wait queue of one. */
 export function isLockRow(key: Buffer, value: Buffer): boolean {
   return (key[0] === lockTag || key[0] === waiterTag) && isLockRecord(value);
+}
+
+/** Whether a row only wakes the consumers of a queue, so that it does not matter when it expires. */
+export function isQueueNotification(key: Buffer, value: Buffer): boolean {
+  return key[0] === queueTag && value.length === 0;
 }
 
 /**

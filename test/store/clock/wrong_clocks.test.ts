@@ -208,6 +208,7 @@ for (const withRestart of variants([false, true])) {
     wrong?.setClockError(yearMs);
     for (const machine of [right, wrong]) machine?.boot();
     await kv.set('b', 1);
+    await t.resolves(kv.enqueue('jobs', 1), 'the expiry of a notification does not count');
     t.ok(await has(kv, 'a/session'));
     const error: unknown = await kv.set('c', 1, { expireIn: 1_000 }).catch((error: unknown) => error);
     t.ok(error instanceof SkerryError && error.retryable);

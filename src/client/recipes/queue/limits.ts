@@ -11,6 +11,8 @@ export const failureTextMax = 1_000;
  * enqueues that one client can have in a Raft round.
  */
 export const notificationKeysMax = 256;
+/** The TTL of a notification. Consumers poll far more often, so none depends on an older one. */
+export const notificationTtlMs = 60_000;
 
 /** The number of messages that one consumer may handle concurrently. */
 export const concurrencyMax = 10_000;

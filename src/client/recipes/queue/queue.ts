@@ -62,6 +62,7 @@ export class Queue<T = unknown> {
       Buffer.concat([this.#prefix, messagesTag]),
       Buffer.concat([this.#prefix, notificationsTag]),
       limits.notificationKeysMax,
+      limits.notificationTtlMs,
     );
   }
 

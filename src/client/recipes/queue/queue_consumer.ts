@@ -5,6 +5,7 @@ import { findCallerFrames, nameFrame } from '../../core/caller_frames.js';
 import { closedError, SkerryError, type SkerryErrorCode } from '../../errors.js';
 import type { ClientMutation } from '../../core/mutations.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
+import type { KeyChange } from '../../core/watch/watch_part.js';
 import { ClaimSpread } from './claim_spread.js';
 import { claimsMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
 import { expiredError, MessageLease } from './message_lease.js';
@@ -196,7 +197,10 @@ export class QueueConsumer<M> {
     const isStopped = (): boolean => signal.aborted;
     try {
       const notifications = client.watch({ prefix: layout.notificationPrefix }, { signal });
-      while ((await notifications.next()).done !== true && !isStopped()) {
+      for (let isFirst = true; ; isFirst = false) {
+        const { done, value: changes } = await notifications.next();
+        if (done === true || isStopped()) return;
+        if (isFirst) this.#deletePermanentNotifications(changes);
         failures = 0;
         this.#wake();
         await new Promise<void>((resolve) => (this.#resumeNotifications = resolve));
@@ -208,6 +212,18 @@ export class QueueConsumer<M> {
       const delayMs = backoffMs(failures, pollRetryDelays, runtime.random());
       this.#watchRetry = runtime.after(delayMs, () => void this.#followNotifications(failures + 1));
     }
+  }
+
+  /**
+   * Releases up to 0.4.0 write notifications without a TTL. Deleting one is safe, because that wakes the
+   * consumers too, and they also poll.
+   */
+  #deletePermanentNotifications(changes: readonly KeyChange[]): void {
+    const { client, layout } = this.#options;
+    const permanent = changes.filter((change) => change.type === 'set' && change.expiresAtMs === 0);
+    if (layout.notificationTtlMs === 0 || permanent.length === 0) return;
+    const mutations = permanent.map(({ key }) => ({ type: 'delete', key }) as const);
+    client.write({ mutations }).catch((error: unknown) => this.#report(error));
   }
 
   /** Claims due messages for the free slots. Returns the time until the next poll, in milliseconds. */

@@ -32,9 +32,12 @@ export function newMessageId(): Buffer {
 export class QueueLayout {
   readonly messagePrefix: Buffer;
   readonly notificationPrefix: Buffer;
+  /** The TTL of notifications. With 0 they stay, which suits only a queue that a keyspace has once. */
+  readonly notificationTtlMs: number;
   readonly #notificationKeys: number;
 
-  constructor(messagePrefix: Buffer, notificationPrefix: Buffer, notificationKeys: number) {
+  constructor(messagePrefix: Buffer, notificationPrefix: Buffer, notificationKeys: number, notificationTtlMs = 0) {
+    this.notificationTtlMs = notificationTtlMs;
     this.messagePrefix = messagePrefix;
     this.notificationPrefix = notificationPrefix;
     this.#notificationKeys = notificationKeys;
@@ -43,9 +46,10 @@ export class QueueLayout {
   /** Returns the mutations that add a message to the queue. It is a pure function. */
   enqueue(id: Buffer, dueMs: number, value: Buffer): QueueMutation[] {
     const notification = id.readUInt8(idBytes - 1) % this.#notificationKeys;
+    const key = Buffer.concat([this.notificationPrefix, Buffer.of(notification)]);
     return [
       { type: 'set', key: this.messageKey(id, dueMs), value },
-      { type: 'set', key: Buffer.concat([this.notificationPrefix, Buffer.of(notification)]), value: noValue },
+      { type: 'set', key, value: noValue, expireInMs: this.notificationTtlMs },
     ];
   }
 
