@@ -4,7 +4,7 @@ import type { TimerHandle } from '../base/runtime.js';
 import type { OwnStore } from '../net/rpc/own_store.js';
 import { invalidArgument } from '../client/errors.js';
 import { Cluster, type ClusterStore } from './cluster.js';
-import { advanceMsMax, awakeMs, diskBytes, jumpEdgeMs, packetMs, seedMax, storesMax } from './limits.js';
+import { advanceMsMax, awakeMs, diskBytes, faultEdgeMs, jumpEdgeMs, packetMs, seedMax, storesMax } from './limits.js';
 import { MachineCluster } from './machines/machine_cluster.js';
 import type { StoreMachine } from './machines/store_machine.js';
 import { takeSeed } from './seeds.js';
@@ -45,6 +45,7 @@ export class TestCluster extends Cluster {
   readonly #clients: ClientRuntime;
   /** The error of the first server that exited unexpectedly. */
   #failure: Error | null = null;
+  #isPartitioned = false;
 
   private constructor(clock: LiveClock, seed: number, stores: number) {
     super();
@@ -112,6 +113,7 @@ export class TestCluster extends Cluster {
     }
     const { net } = this.#cluster;
     net.healAll();
+    this.#isPartitioned = true;
     for (const group of named) {
       for (const from of group) for (const to of all) if (!group.includes(to)) net.cut(from, to);
     }
@@ -120,6 +122,7 @@ export class TestCluster extends Cluster {
   /** Removes the network partition. */
   heal(): void {
     this.#cluster.net.healAll();
+    this.#isPartitioned = false;
   }
 
   /**
@@ -132,7 +135,8 @@ export class TestCluster extends Cluster {
       throw invalidArgument('ms', 'OUT_OF_RANGE', `ms must be a number from 0 to ${advanceMsMax}`);
     }
     const untilMs = this.#clock.nowMs + ms;
-    await this.#clock.jump(Math.min(ms, jumpEdgeMs));
+    const hasFault = this.#isPartitioned || this.#cluster.stores.some(({ runtime }) => runtime?.isPaused !== false);
+    await this.#clock.jump(Math.min(ms, hasFault ? faultEdgeMs : jumpEdgeMs));
     for (;;) {
       const leftMs = untilMs - this.#clock.nowMs;
       const idleMs = Math.min(leftMs - jumpEdgeMs, this.#clients.idleMs());

@@ -199,3 +199,22 @@ t.test('rejects invalid arguments', async (t) => {
   for (const options of [{ stores: 0 }, { stores: 100 }, { seed: 0.5 }])
     await assertRejects(t, startCluster(options), invalid);
 });
+
+t.test('placement notices a partition within one long advance()', async (t) => {
+  const cluster = await clusterFor(t, { seed: 3 });
+  const admin = await AdminClient.connect(cluster.connection);
+  cluster.partition([3], [1, 2]);
+  await cluster.advance(3_600_000);
+  const unreachable = (await admin.listStores()).filter((store) => store.unreachable === true);
+  t.equal(unreachable.length, 1);
+  admin.close();
+});
+
+t.test('placement replaces the replicas of a crashed store within one long advance()', async (t) => {
+  const cluster = await clusterFor(t, { stores: 4, seed: 3, keyspace: { shards: 4 } });
+  const admin = await AdminClient.connect(cluster.connection);
+  await cluster.stores[0]?.kill();
+  await cluster.advance(3_600_000);
+  t.equal((await admin.listShards('default', 1).next()).done, true);
+  admin.close();
+});
