@@ -439,6 +439,10 @@ export const snapshotBytesPerSecondMin: number = 64 * 1024;
 export const reconnectGraceMs = 1_000;
 /** A link between running stores is reported once it has failed for this long, which takes several probes. */
 export const linkFailureMs = 4_000;
+/** How long a link can be broken before the first probe of it fails. */
+export const linkNoticeMs = 4_000;
+/** How long the leader remembers at least that it has placed a keyspace. Its repairs must start by then. */
+export const newKeyspaceMs = 3_600_000;
 /**
  * While its Raft connection works, a failing link counts against a store only after this time. Probes queue
  * with the TLS handshakes of clients, so they also fail during a storm of connections.

@@ -207,6 +207,7 @@ function* planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec)
   const placed = yield* placeInSteps({ seed: name, shards: startKeys.length, rules, loads });
   const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
   if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a rejection'));
+  work.view.newKeyspaces.record(name, work.view.nowMs);
   return startKeys.map((startKey, i) => ({
     startKey,
     endKey: startKeys[i + 1] ?? Buffer.alloc(0),

@@ -12,6 +12,7 @@ import {
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import { ShardCensus } from './shard_census.js';
 import { SlowStores } from './slow_stores.js';
+import { NewKeyspaces } from './new_keyspaces.js';
 import { type LinkObservation, StoreLinks } from './store_links.js';
 import { WallClocks } from './wall_clocks.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -97,6 +98,7 @@ export class ClusterView {
   #listeningSinceMs: number;
   /** The stores with frames that wait for the leader. */
   readonly #backlogged = new Set<number>();
+  readonly newKeyspaces = new NewKeyspaces();
   readonly #observations = new Map<number, StoreObservation>();
   /** When this view first saw each store. It is the reference time until the store's first report. */
   readonly #firstSeenMs = new Map<number, number>();

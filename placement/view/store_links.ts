@@ -1,5 +1,5 @@
 import type { LinkReport } from '../../src/gen/skerry/v1/placement.js';
-import { connectedLinkFailureMs, linkFailureMs } from '../limits.js';
+import { connectedLinkFailureMs, linkFailureMs, linkNoticeMs } from '../limits.js';
 
 /** A store cannot open a connection to another one, although both are running. */
 export interface BrokenLink {
@@ -24,6 +24,8 @@ export class StoreLinks {
   readonly broken = new Map<number, BrokenLink[]>();
   readonly #observations: ReadonlyMap<number, LinkObservation>;
   readonly #unreachable: ReadonlySet<number>;
+  /** When the first of the broken links to each store began to fail. */
+  readonly #brokenSinceMs = new Map<number, number>();
 
   /** `liveStores` also counts the stores that send no link report. */
   constructor(observations: ReadonlyMap<number, LinkObservation>, liveStores: number) {
@@ -40,6 +42,7 @@ export class StoreLinks {
         if (brokenMs < linkFailureMs) continue;
         if (brokenMs >= connectedLinkFailureMs || !isConnectedTo(from.links, toStoreId))
           failures.set(toStoreId, (failures.get(toStoreId) ?? 0) + 1);
+        this.#brokenSinceMs.set(toStoreId, Math.min(sinceMs, this.#brokenSinceMs.get(toStoreId) ?? Infinity));
         const links = this.broken.get(toStoreId) ?? [];
         links.push({ fromStoreId, toStoreId, reason });
         this.broken.set(toStoreId, links);
@@ -53,6 +56,12 @@ export class StoreLinks {
   /** Whether most of the other stores cannot connect to this one, and some store is better off. */
   isUnreachable(storeId: number): boolean {
     return this.#unreachable.has(storeId);
+  }
+
+  /** The earliest time at which the store may have become unreachable, or null if it is not unreachable. */
+  unreachableSinceMs(storeId: number): number | null {
+    const sinceMs = this.#brokenSinceMs.get(storeId);
+    return sinceMs !== undefined && this.isUnreachable(storeId) ? sinceMs - linkNoticeMs : null;
   }
 
   /** Whether one store is not known to be unable to send a replica to the other, even for a moment. */

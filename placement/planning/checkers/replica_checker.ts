@@ -12,7 +12,8 @@ import { blocked, type CheckResult, repair, healthy } from './check_result.js';
 
 /**
  * Maintains the voters of a shard. It replaces corrupt voters and those on stores that are down or being
- * drained, adds missing voters, and removes extra ones.
+ * drained, adds missing voters, and removes extra ones. It also corrects the first placement of a keyspace if
+ * one of its stores turns out to have been unreachable.
  *
  * A voter is removed in the same joint change that promotes its replacement, so the number of voters never
  * drops. The exception is a corrupt voter that no other store can replace. It does not participate in Raft,
@@ -35,7 +36,19 @@ export function checkReplicas(context: PlanningContext, shard: ShardRecord): Che
     return replace(context, shard, replica, 'drain-replica', `store ${replica.storeId} is being drained`);
   }
   if (voters.length < required) return addMissing(context, shard, voters.length, required);
-  return result;
+  const stranded = voters.find((replica) => isStranded(view, shard, replica));
+  if (stranded === undefined) return result;
+  const reason = `store ${stranded.storeId} is unreachable`;
+  const replacement = replace(context, shard, stranded, 'replace-down-replica', reason);
+  // Health already names the store, and the replica works once the link does.
+  return replacement.kind === 'plan' ? replacement : result;
+}
+
+/** Whether a new keyspace got this replica because its store was not yet known to be unreachable. */
+function isStranded(view: ClusterView, { shardId, keyspaceId }: ShardRecord, replica: Replica): boolean {
+  const sinceMs = view.links.unreachableSinceMs(replica.storeId);
+  if (sinceMs === null || view.isCaughtUp(shardId, replica.replicaId)) return false;
+  return view.newKeyspaces.wasPlacedSince(view.state.keyspaces.get(keyspaceId)?.name ?? '', sinceMs);
 }
 
 function replace(
