@@ -28,9 +28,9 @@
  * State and view:
  *
  * - The state is replicated through the log, is durable, and is the same on all members. It holds the cluster
- *   id, stores, keyspaces, shard descriptors with their epochs, shard targets and id counters. It also holds
- *   the metadata table for other programs (services/metadata_service.ts). Commands are deterministic: they
- *   allocate ids from counters in the state.
+ *   id, stores, keyspaces, shard descriptors with their epochs, replica overrides and id counters. It also
+ *   holds the metadata table for other programs (services/metadata_service.ts). Commands are deterministic:
+ *   they allocate ids from counters in the state.
  * - The view (view/cluster_view.ts) is not replicated. It holds store heartbeats, shard leaders and
  *   replication progress. A new leader starts with the shard leaders that it received from its predecessor
  *   (view/leader_subscription.ts), and learns the rest from the first frames of the store sessions. It starts
@@ -94,9 +94,11 @@
  * - The member list is piggybacked on the messages to stores and clients. A member is removed only when every
  *   store knows a remaining voter (members/member_removals.ts).
  *
- * The replica checker would undo the manual addition or removal of a replica. A manual change therefore also
- * records the shard's new replica counts (ShardTarget). The health summary still compares against the
- * keyspace's replica count.
+ * Shards come and go, so what an administrator wants is stored by keys. A policy can have ranges with rules
+ * of their own (planning/rules/resolved_policy.ts). The manual addition or removal of a replica is recorded
+ * as an override of the shard's keys (state/override_table.ts), because the replica checker would otherwise
+ * undo it. ClusterView.policyOf() combines them for one shard. A shard that contains a boundary is split
+ * there before anything else, and no merge crosses one.
  *
  * Small shards are merged by default (planning/checkers/merge_checker.ts). Otherwise, shards emptied by
  * deletions would go unnoticed and cost memory and reports indefinitely. A merge never undoes a split that an

@@ -24,6 +24,20 @@ export const replicaCountMax = 7;
 export const replicaCountDefault = 3;
 /** Maximum keyspaces in a cluster. Every member keeps them in memory. */
 export const keyspacesMax = 10_000;
+/** Maximum ranges in the policy of a keyspace. One command sets them all, and one row holds them. */
+export const rangesMax = 10_000;
+/** Maximum different sets of rules among them. Each set is compared with all stores. */
+export const rangeRulesMax = 1_024;
+/** Maximum size of a keyspace's ranges as text. They then fit the default message size of gRPC clients. */
+export const rangeBytesMax: number = 4 * 1024 * 1024;
+/** The same for all keyspaces together. A store receives them in one frame, with the rest of the catalog. */
+export const clusterRangeBytesMax: number = 4 * rangeBytesMax;
+/** Maximum replica overrides in a cluster. Each is a row of the catalog. */
+export const overridesMax = 65_536;
+/** Maximum running splits at the boundaries of ranges. Each one starts a Raft group with its election. */
+export const boundarySplitsMax = 64;
+/** Up to this many shards are checked immediately when their rules change. More are checked in slices. */
+export const promptChecksMax = 16;
 /** Maximum stores in a cluster, including tombstones. */
 export const storesMax = 10_000;
 /** Maximum ids in one AllocateIds call. Callers that need more make several calls. */

@@ -9,6 +9,11 @@ export class TypedFailure extends Error {
     super(typed.message);
     this.typed = typed;
   }
+
+  /** Returns the same error, with a message that begins with its subject. */
+  about(subject: string): TypedFailure {
+    return new TypedFailure({ ...this.typed, message: `${subject}: ${this.message}` });
+  }
 }
 
 /** @throws TypedFailure InvalidArgument that names the field */

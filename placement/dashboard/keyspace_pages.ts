@@ -12,6 +12,7 @@ import type { KeyspaceRecord } from '../state/state_records.js';
 import { measureKeyspace } from '../view/keyspace_sizes.js';
 import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../view/mirror_reports.js';
 import type { PageContext, PageQuery } from './page_query.js';
+import { buildPolicyRows } from './policy_rows.js';
 
 export function buildKeyspaceList(context: PageContext): KeyspaceList {
   const all = [...context.member.state.keyspaces.all()].filter(({ phase }) => phase !== 'planning');
@@ -24,6 +25,7 @@ export function buildKeyspaceDetail(context: PageContext, { keyspace = '' }: Pag
   const sum = (values: Float32Array): number => Math.round(values.reduce((a, b) => a + b, 0));
   return {
     keyspace: summarizer(context)(record),
+    ...buildPolicyRows(context.work, record),
     samples: context.work.monitor.history.keys.all.flatMap(({ atWallMs, keyspaces }) => {
       const bands = keyspaces.get(record.keyspaceId);
       if (bands === undefined) return [];

@@ -19,7 +19,7 @@ export interface AppliedRows extends LogPosition {
 
 /**
  * The catalog as the leader sends it to the stores. The catalog is the part of the placement state that
- * cannot be derived from the replicas: the counters, stores, keyspaces, members, access rules, shard targets
+ * cannot be derived from the replicas: the counters, stores, keyspaces, members, access rules, overrides
  * and unsafe recoveries. Every store keeps a copy, from which placement can be rebuilt (../rebuild/).
  *
  * It consists of the state's own rows, so a new field of a record needs no change here. The feed mirrors

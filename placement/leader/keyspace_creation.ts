@@ -22,11 +22,19 @@ import { leaderRank } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText, type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import type { Steps } from '../paced_work.js';
 import type { ShardPlan } from '../state/commands.js';
-import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../state/state_records.js';
+import {
+  defaultKeyspaceName,
+  type KeyspaceRecord,
+  type OverrideSpan,
+  type StoreRecord,
+} from '../state/state_records.js';
 import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { plural } from '../../src/base/plural.js';
+import { nameRange } from '../../src/model/range_policy.js';
+import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
+import { type HexSpan, toKeySpan } from '../state/hex_spans.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
 export interface KeyspaceSpec {
@@ -37,6 +45,9 @@ export interface KeyspaceSpec {
   readonly hasPolicy: boolean;
   /** Start keys of the shards. The first one is empty. */
   readonly startKeys: readonly Buffer[];
+  /** Absent if the policy has no ranges. */
+  readonly resolved?: ResolvedPolicy;
+  readonly overrides?: readonly OverrideSpan[];
 }
 
 const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
@@ -67,6 +78,21 @@ export function checkKeyspaceRequest(
   const { partitioning, startKeys } = checkPartitioning(request);
   const rules = policy ?? plainRules(replicaCount === 0 ? defaultCount : replicaCount);
   return { name, partitioning, startKeys, rules, hasPolicy: policy !== null };
+}
+
+/** Adds ranges and overrides. Each range begins in shards of its own, so its keys are never elsewhere. */
+export function withRanges(
+  spec: KeyspaceSpec,
+  resolved: ResolvedPolicy,
+  overrides: readonly OverrideSpan[],
+): KeyspaceSpec {
+  const extended = overrides.length === 0 ? spec : { ...spec, overrides };
+  if (resolved.ranges === undefined) return extended;
+  const starts = new Set([
+    ...spec.startKeys.map((key) => key.toString('hex')),
+    ...resolved.segments.map(({ start }) => start),
+  ]);
+  return { ...extended, resolved, startKeys: [...starts].sort().map((start) => Buffer.from(start, 'hex')) };
 }
 
 function checkPartitioning(request: CreateKeyspaceRequest): Pick<KeyspaceSpec, 'partitioning' | 'startKeys'> {
@@ -131,6 +157,8 @@ export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Pr
     replicaCount: rules.voters,
     initialShards: startKeys.length,
     ...(spec.hasPolicy ? { rules } : {}),
+    ...(spec.resolved?.ranges && { ranges: spec.resolved.ranges }),
+    ...(spec.overrides && { overrides: spec.overrides }),
   });
   // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop
   // and every connection.
@@ -175,6 +203,12 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
 /** Plans the placement of the keyspace's shards, after the stores have had time to report. */
 export async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
   await waitForStores(ctx, spec.rules);
+  for (const [rules, range] of spec.resolved?.distinct ?? []) {
+    if (range === undefined) continue;
+    await waitForStores(ctx, rules).catch((error: unknown) => {
+      throw nameRangeIn(error, range);
+    });
+  }
   const plans = await ctx.member.paced.run(planShards(ctx.work, spec));
   if (ctx.member.leading !== ctx.work) throw new TypedFailure(placementUnavailable(ctx.member.leaderAddress()));
   return plans;
@@ -199,20 +233,49 @@ export function describePlan(plans: readonly ShardPlan[]): string[] {
     );
 }
 
-function* planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec): Steps<ShardPlan[]> {
-  const loads = [...storeLoads(work.view, work.planner.table).values()].filter(
-    (load) => load.acceptsReplicas && hasLabels(load.store, rules.votersOn),
-  );
-  const stores = loads.map((load) => load.store);
-  const placed = yield* placeInSteps({ seed: name, shards: startKeys.length, rules, loads });
-  const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
-  if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a rejection'));
+/** Places the shards with equal rules together, so that each such group is spread evenly. */
+function* planShards(work: LeaderWork, spec: KeyspaceSpec): Steps<ShardPlan[]> {
+  const { name, startKeys, resolved = new ResolvedPolicy(spec.rules) } = spec;
+  const groups = new Map<PlacementRules, number[]>();
+  for (const [at, startKey] of startKeys.entries()) {
+    const start = startKey.toString('hex');
+    const { rules } = resolved.segment(resolved.locate({ start, end: start + '00' })[0]);
+    const group = groups.get(rules) ?? [];
+    groups.set(rules, group);
+    group.push(at);
+    if (resolved.ranges !== undefined) yield 1;
+  }
+  const placed: number[][] = [];
+  for (const [rules, group] of groups) {
+    const range = resolved.distinct.get(rules);
+    try {
+      const storeIds = yield* placeGroup(work, name + (range?.start ?? ''), group.length, rules);
+      group.forEach((at, i) => (placed[at] = storeIds[i] ?? []));
+    } catch (error) {
+      throw nameRangeIn(error, range);
+    }
+  }
   work.view.newKeyspaces.record(name, work.view.nowMs);
   return startKeys.map((startKey, i) => ({
     startKey,
     endKey: startKeys[i + 1] ?? Buffer.alloc(0),
     storeIds: placed[i] ?? [],
   }));
+}
+
+function nameRangeIn(error: unknown, range: HexSpan | undefined): unknown {
+  return error instanceof TypedFailure && range !== undefined ? error.about(nameRange(toKeySpan(range))) : error;
+}
+
+function* placeGroup(work: LeaderWork, seed: string, shards: number, rules: PlacementRules): Steps<number[][]> {
+  const loads = [...storeLoads(work.view, work.planner.table).values()].filter(
+    (load) => load.acceptsReplicas && hasLabels(load.store, rules.votersOn),
+  );
+  const stores = loads.map((load) => load.store);
+  const placed = yield* placeInSteps({ seed, shards, rules, loads });
+  const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
+  if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a rejection'));
+  return placed;
 }
 
 /** Waits for the first reports of stores that have just registered. */

@@ -1,7 +1,11 @@
 import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
-import type { LeaderRanking, LeaderRankings } from '../../src/gen/skerry/v1/placement.js';
+import { encodeRankedSpans } from '../../src/model/ranked_spans.js';
+import type { LeaderRanking, LeaderRankings, RangeRankings } from '../../src/gen/skerry/v1/placement.js';
 import { hasLeaderRules, leaderPreferences, leaderRank, neverRank } from '../planning/rules/leader_rank.js';
+import type { PlacementRules } from '../planning/rules/placement_rules.js';
+import { type ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_policy.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import type { StoreRecord } from '../state/state_records.js';
 
 /**
  * Resolves the leader rules of all keyspaces to store ids, which is how the stores receive them. Keyspaces
@@ -11,19 +15,66 @@ export function buildLeaderRankings(state: ClusterState): LeaderRankings | undef
   if (state.clusterVersion.active < leaderPolicyVersion) return undefined;
   const stores = [...state.stores.all()].filter((store) => store.state !== 'tombstone');
   const rankings = new Map<string, LeaderRanking>();
-  for (const { keyspaceId, rules } of state.keyspaces.all()) {
+  const ranges: RangeRankings[] = [];
+  for (const keyspace of state.keyspaces.all()) {
+    const { keyspaceId, rules } = keyspace;
+    if (keyspace.ranges?.rules.some(({ leaderOn, neverLead }) => (leaderOn ?? neverLead) !== undefined) === true) {
+      const { distinct, spans } = divideByLeaderRules(resolvePolicy(keyspace));
+      ranges.push({ keyspaceId, rankings: distinct.map((one) => rankStores(one, stores)), spans });
+    }
     if (rules === undefined || !hasLeaderRules(rules)) continue;
-    const preferences = leaderPreferences(rules);
-    const name = JSON.stringify([preferences, rules.neverLead]);
-    const idsOf = (rank: number): number[] =>
-      stores.filter((store) => leaderRank(rules, store) === rank).map(({ storeId }) => storeId);
-    const ranking = rankings.get(name) ?? {
-      keyspaceIds: [],
-      preferred: preferences.map((_, rank) => ({ storeIds: idsOf(rank) })),
-      neverStoreIds: idsOf(neverRank),
-    };
+    const name = nameLeaderRules(rules);
+    const ranking = rankings.get(name) ?? rankStores(rules, stores);
     ranking.keyspaceIds.push(keyspaceId);
     rankings.set(name, ranking);
   }
-  return { rankings: [...rankings.values()] };
+  return { rankings: [...rankings.values()], ranges };
+}
+
+function nameLeaderRules(rules: PlacementRules): string {
+  return JSON.stringify([leaderPreferences(rules), rules.neverLead]);
+}
+
+function rankStores(rules: PlacementRules, stores: readonly StoreRecord[]): LeaderRanking {
+  const idsOf = (rank: number): number[] =>
+    stores.filter((store) => leaderRank(rules, store) === rank).map(({ storeId }) => storeId);
+  return {
+    keyspaceIds: [],
+    preferred: leaderPreferences(rules).map((_, rank) => ({ storeIds: idsOf(rank) })),
+    neverStoreIds: idsOf(neverRank),
+  };
+}
+
+interface LeaderSpans {
+  /** One set of rules for each ranking. */
+  readonly distinct: readonly PlacementRules[];
+  readonly spans: Buffer;
+}
+
+/** The rankings are built again after every change of a store, which does not affect the spans. */
+const leaderSpans = new WeakMap<ResolvedPolicy, LeaderSpans>();
+
+function divideByLeaderRules(policy: ResolvedPolicy): LeaderSpans {
+  const known = leaderSpans.get(policy);
+  if (known !== undefined) return known;
+  const distinct: PlacementRules[] = [];
+  const byName = new Map<string, number>();
+  const byRules = new Map<PlacementRules, number>();
+  for (const rules of policy.distinct.keys()) {
+    const name = nameLeaderRules(rules);
+    const position = byName.get(name) ?? distinct.push(rules) - 1;
+    byName.set(name, position);
+    byRules.set(rules, position);
+  }
+  const startKeys: string[] = [];
+  const rankings: number[] = [];
+  for (const { start, rules } of policy.segments) {
+    const position = byRules.get(rules) ?? 0;
+    if (position === rankings.at(-1)) continue;
+    startKeys.push(start);
+    rankings.push(position);
+  }
+  const divided = { distinct, spans: encodeRankedSpans({ startKeys, rankings }) };
+  leaderSpans.set(policy, divided);
+  return divided;
 }

@@ -353,6 +353,7 @@ export class LeaderWork {
     if (changes.clusterVersion) this.sessions.versionChanged();
     if (changes.clusterVersion || changes.stores.size + changes.keyspaces.size > 0) this.sessions.rankingsChanged();
     for (const shardId of changes.targets) this.planner.shardChanged(shardId);
+    for (const span of changes.ruleSpans) this.planner.rulesChanged(span);
     if (changes.keyspaces.size > 0) this.#updateAllowances();
     for (const keyspaceId of changes.keyspaces) {
       const keyspace = state.keyspaces.get(keyspaceId);

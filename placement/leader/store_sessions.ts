@@ -329,8 +329,13 @@ function isDue(due: ReadonlySet<unknown> | 'all'): boolean {
 }
 
 /** The cost of building and encoding a frame, in visits to a shard. */
-function frameWork({ stores, catalog, allowances, commands }: StoreSessionResponse): number {
-  const rows = 4 * stores.length + (catalog?.rows.length ?? 0) + (allowances?.keyspaces.length ?? 0);
+function frameWork({ stores, catalog, allowances, commands, leaderRankings }: StoreSessionResponse): number {
+  // The ranges of a policy make a single row or ranking large.
+  let bytes = 0;
+  for (const { value } of catalog?.rows ?? []) bytes += value?.length ?? 0;
+  for (const { spans } of leaderRankings?.ranges ?? []) bytes += spans.length;
+  const rows =
+    Math.floor(bytes / 1_024) + 4 * stores.length + (catalog?.rows.length ?? 0) + (allowances?.keyspaces.length ?? 0);
   return commands.reduce((sum, command) => sum + commandWork(command), 4 + rows);
 }
 

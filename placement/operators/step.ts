@@ -343,6 +343,7 @@ function mergeShards(
   if (target === undefined) return broken(`shard ${targetShardId} no longer exists`);
   const blocker = mergeBlocker(shard, target);
   if (blocker !== null) return broken(blocker);
+  if (view.areSeparated(shard, target)) return broken('a boundary of a range or an override now separates the shards');
   const targetLeaderStoreId = view.findLiveLeader(targetShardId)?.leaderStoreId;
   const successor = targetLeaderStoreId === undefined ? undefined : replicaOn(shard, targetLeaderStoreId);
   if (successor === undefined) return wait(`shard ${targetShardId} has no leader`);

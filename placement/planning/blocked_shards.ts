@@ -6,7 +6,7 @@ export class BlockedShards extends Map<number, Blocked> {
   readonly stuck = new Set<number>();
 
   override set(shardId: number, blocked: Blocked): this {
-    if (blocked.blocker.kind === 'limit') this.stuck.delete(shardId);
+    if (blocked.blocker.kind === 'limit' || blocked.blocker.kind === 'splitLimit') this.stuck.delete(shardId);
     else this.stuck.add(shardId);
     return super.set(shardId, blocked);
   }

@@ -17,6 +17,7 @@ const plainTexts = {
   indivisible: 'the last attempt found no key that divides its load, as with one hot key or ascending keys',
   unsettled: 'not all stores have reported to this placement leader yet',
   contradiction: 'it may have the only copy of acknowledged writes, so an administrator must remove it',
+  splitLimit: 'as many splits at boundaries are running as may run at once',
   noIds: 'no ids are available yet',
 } as const;
 
@@ -54,6 +55,7 @@ const rejectionTexts = {
   diskFull: 'has a full disk',
   diskFilling: 'has a disk that is nearly full',
   fewerZones: 'would concentrate replicas in one zone',
+  unsplit: 'must wait until the shard is split at a boundary of its rules',
   leaderPlace: 'would leave no voter on a store that the policy allows to lead',
   successorPlace: 'would leave no voter on a store that should take over from the leader',
 } as const;
@@ -72,6 +74,7 @@ const neighbourTexts = {
   resting: 'was changed recently',
   tooLarge: 'would be too large after the merge',
   hot: 'would get load that is better kept apart',
+  separated: 'is beyond a boundary of a range or an override',
   replicas: 'has a different number of replicas',
   noRoom: 'is on a store that accepts no replicas',
   misplaced: 'satisfies the placement policy less well',

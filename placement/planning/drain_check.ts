@@ -6,31 +6,38 @@ import { distinctHosts } from './isolation.js';
 import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
 import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
 import type { StoreLoads } from '../view/store_loads.js';
+import { namePolicy } from './rules/shard_policy.js';
 
 /**
  * Returns an error if the remaining stores could not accept all replicas of this store, and otherwise null.
  */
 export function findDrainError(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
-  const demands = new Map<string, PlacementRules>();
-  for (const keyspace of view.state.keyspaces.all()) {
-    if (view.state.shards.countReplicas(keyspace.keyspaceId, storeId) === 0) continue;
-    demands.set(`keyspace ${keyspace.name}`, view.keyspaceRules(keyspace));
-  }
-  // An administrator may have given a shard more voters than its keyspace has.
+  const checked = new Set<PlacementRules>();
   for (const shardId of view.state.shards.idsOn(storeId)) {
-    if (view.state.targets.get(shardId) === undefined) continue;
-    demands.set(`shard ${shardId}`, view.effectiveRules(view.state.shards.find(shardId)));
-  }
-  for (const [what, rules] of demands) {
-    const problem = findProblem(view, loads, rules, storeId);
-    if (problem !== null)
-      return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${what} ${problem}`);
+    const shard = view.state.shards.find(shardId);
+    const policy = view.policyOf(shard);
+    if (checked.has(policy.rules)) continue;
+    checked.add(policy.rules);
+    const problem = findHostShortage(view, loads, policy.rules, storeId);
+    if (problem === null) continue;
+    const { name } = view.state.keyspaces.find(shard.keyspaceId);
+    const what =
+      policy.rules.voters === policy.policyVoters ? namePolicy({ range: policy.range }, name) : `shard ${shardId}`;
+    return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${what} ${problem}`);
   }
   return null;
 }
 
-/** Each kind of replica needs enough hosts with its labels, and all replicas together need one host each. */
-function findProblem(view: ClusterView, loads: StoreLoads, rules: PlacementRules, storeId: number): string | null {
+/**
+ * Each kind of replica needs enough hosts with its labels, and all replicas together need one host each.
+ * `storeId` is a store that is about to leave, or 0.
+ */
+export function findHostShortage(
+  view: ClusterView,
+  loads: StoreLoads,
+  rules: PlacementRules,
+  storeId: number,
+): string | null {
   const { voters, votersOn, learners } = rules;
   const needs: { count: number; on: readonly LabelRule[] }[] = [{ count: voters, on: votersOn }, ...learners];
   needs.push({ count: needs.reduce((sum, need) => sum + need.count, 0), on: [] });
@@ -45,7 +52,8 @@ function findProblem(view: ClusterView, loads: StoreLoads, rules: PlacementRules
     });
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
     const reason = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
-    return `needs ${count} hosts${labels} for its replicas, ` + `but only ${hosts} would be left${reason}`;
+    const left = storeId === 0 ? `the cluster has ${hosts}` : `only ${hosts} would be left`;
+    return `needs ${count} hosts${labels} for its replicas, but ${left}${reason}`;
   }
   return null;
 }

@@ -1,6 +1,6 @@
 import type { PlanningContext } from './planning_context.js';
 import type { Blocked, CheckResult } from './checkers/check_result.js';
-import { checkers, leaderless } from './checkers/check_shard.js';
+import { leaderless, selectCheckers } from './checkers/check_shard.js';
 import {
   leaderCount,
   findLowestScore,
@@ -23,7 +23,7 @@ import { plural } from '../../src/base/plural.js';
 
 /** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
-  /** The name of a checker or scheduler, or `operator`, `spread` or `leader-order`. */
+  /** The name of a checker or scheduler, or `operator`, `policy`, `spread` or `leader-order`. */
   readonly by: string;
   /** The desired change, or an empty string if there is none. */
   readonly proposal: string;
@@ -59,7 +59,8 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
   decisions.push(...explainPolicy(view, shard).map((decision) => ({ ...decision, blocker: null })));
   if (view.findLiveLeader(shard.shardId) === undefined)
     return [...decisions, toDecision(context, 'leader', leaderless)];
-  for (const [name, check] of checkers) decisions.push(toDecision(context, name, check(context.planning, shard)));
+  for (const [name, check] of selectCheckers(context.planning, shard))
+    decisions.push(toDecision(context, name, check(context.planning, shard)));
   decisions.push(explainReplicas(context, shard), explainLeader(context, shard));
   return decisions;
 }

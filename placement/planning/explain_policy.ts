@@ -3,9 +3,26 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { voterHolders } from './choose_target.js';
 import { findNeverRule, hasLeaderRules, leaderPreferences, leaderRank } from './rules/leader_rank.js';
 import { labelsText, labelValue, type PlacementRules, spreadLevels } from './rules/placement_rules.js';
+import { describeRules } from './rules/describe_rules.js';
+import { findUnmetRule, namePolicy } from './rules/shard_policy.js';
+
+export function explainPolicy(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
+  return [...explainSource(view, shard), ...explainLocations(view, shard)];
+}
+
+/** Says which range or override applies to the shard and whether it is met, if its keyspace has any. */
+function explainSource(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
+  const policy = view.policyOf(shard);
+  const keyspace = view.state.keyspaces.get(shard.keyspaceId);
+  if (keyspace === undefined || (keyspace.ranges === undefined && policy.override === undefined)) return [];
+  const unmet = findUnmetRule(view.state, shard, policy, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
+  const rules = describeRules(policy.rules, policy.override?.learnerStoreIds);
+  const proposal = `${namePolicy(policy, keyspace.name)}: ${rules}; ${unmet === null ? 'met' : `not met: ${unmet}`}`;
+  return [{ by: 'policy', proposal }];
+}
 
 /** Says where a shard's voters are and in which order they should lead, if its policy has such rules. */
-export function explainPolicy(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
+function explainLocations(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
   const rules = view.effectiveRules(shard);
   if (!hasLeaderRules(rules) && rules.spreadWithin === undefined) return [];
   const voters = voterHolders(view, shard, 0);

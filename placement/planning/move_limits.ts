@@ -1,9 +1,10 @@
 import type { BlockingReason } from './blocking_reason.js';
 import type { MoveLimits } from './planning_settings.js';
 import { computePlanEffect, isMerge, type OperatorPlan, type PlanEffect } from '../operators/operator.js';
-import { clusterMovesDefault, repairsPerSenderMax, repairsPerStoreDefault } from '../limits.js';
+import { boundarySplitsMax, clusterMovesDefault, repairsPerSenderMax, repairsPerStoreDefault } from '../limits.js';
 import type { PlanningContext } from './planning_context.js';
 import type { StoreLoads } from '../view/store_loads.js';
+import { boundarySplitKind } from './checkers/split_checker.js';
 
 /** Returns the limit that a plan would exceed, or null if it may start. Admin requests are not limited. */
 export function limitReached(plan: OperatorPlan, loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
@@ -48,7 +49,9 @@ function replacesDeadReplica(plan: OperatorPlan, loads: StoreLoads, limits: Move
   return adds.length > 0 && removes.some((storeId) => loads.get(storeId)?.isDown === true);
 }
 
-/** Like limitReached(), but also applies the limits on merges and senders, for the plans of checkers. */
+/**
+ * Like limitReached(), but also applies the limits on merges, splits and senders, for the plans of checkers.
+ */
 export function checkLimitReached(
   plan: OperatorPlan,
   { view, loads, limits, operators }: Pick<PlanningContext, 'view' | 'loads' | 'limits' | 'operators'>,
@@ -58,6 +61,11 @@ export function checkLimitReached(
     for (const operator of operators.running())
       if (operator.plan.source !== 'admin' && isMerge(operator.plan)) merging++;
     if (merging >= limits.mergesInCluster) return limitBlocker('mergesInCluster', 0, limits);
+  }
+  if (plan.kind === boundarySplitKind) {
+    let splitting = 0;
+    for (const operator of operators.running()) if (operator.plan.kind === boundarySplitKind) splitting++;
+    if (splitting >= boundarySplitsMax) return { kind: 'splitLimit' };
   }
   const storeId = view.findLeader(plan.shardId)?.leaderStoreId ?? 0;
   if ((loads.get(storeId)?.sending ?? 0) >= repairsPerSenderMax && replacesDeadReplica(plan, loads, limits))

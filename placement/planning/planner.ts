@@ -5,7 +5,7 @@ import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
 import { BlockedShards } from './blocked_shards.js';
 import { type CheckResult, checkWork } from './checkers/check_result.js';
-import { checksPerTickMax, patrolPerTickMax, retriesPerTickMax, workPerTurnMax } from '../limits.js';
+import { checksPerTickMax, patrolPerTickMax, promptChecksMax, retriesPerTickMax, workPerTurnMax } from '../limits.js';
 import { finish, type Steps } from '../paced_work.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
@@ -24,6 +24,8 @@ import type { Scheduler } from './schedulers/scheduler.js';
 import { IdMap } from '../state/id_map.js';
 import { addInFlight } from '../view/store_loads.js';
 import type { ExplainContext } from './explain.js';
+import { toKeySpan } from '../state/hex_spans.js';
+import type { KeyspaceSpan } from '../state/state_records.js';
 
 export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, PlanningSettings {
   readonly logger: Logger;
@@ -51,8 +53,8 @@ export class Planner {
   readonly blocked = new BlockedShards();
   #options: PlannerOptions;
   readonly #toCheck = new IdMap<true>();
-  /** The shards of changed stores that have not been added to #toCheck yet, by store. */
-  readonly #storesToCheck = new Map<number, Iterator<number>>();
+  /** The shards of changed stores and keyspaces that have not been added to #toCheck yet, by subject. */
+  readonly #backlogs = new Map<string, Iterator<number>>();
   #patrol: IterableIterator<{ readonly shardId: number }> | null = null;
   /** The shards whose repair is throttled by a concurrency limit. */
   readonly #waiting = new Set<number>();
@@ -111,21 +113,41 @@ export class Planner {
     if (this.table.onShard(shardId) === undefined) this.#toCheck.set(shardId, true);
   }
 
-  /** A cheap part of the checks: the shard has just its keyspace's voters, on stores that are up. */
+  /** A cheap part of the checks: the shard has just the voters of its policy, on stores that are up. */
   #looksHealthy(shardId: number): boolean {
-    const { shards, keyspaces, stores } = this.#options.view.state;
+    const { view } = this.#options;
+    const { shards, stores } = view.state;
     const shard = shards.get(shardId);
     if (shard === undefined) return true;
+    const { rules, boundary } = view.policyOf(shard);
     return (
       !this.blocked.has(shardId) &&
-      shard.replicas.length === keyspaces.get(shard.keyspaceId)?.replicaCount &&
+      boundary === undefined &&
+      shard.replicas.length === rules.voters &&
       shard.replicas.every(({ role, storeId }) => role === ReplicaRole.VOTER && stores.get(storeId)?.state === 'up')
     );
   }
 
   /** Called when a store's state has changed. Its shards are checked without waiting for the patrol. */
   storeChanged(storeId: number): void {
-    this.#storesToCheck.set(storeId, this.#options.view.state.shards.idsOn(storeId).values());
+    this.#backlogs.set(`store ${storeId}`, this.#options.view.state.shards.idsOn(storeId).values());
+  }
+
+  /** Called when the policy or the overrides of some keys have changed. */
+  rulesChanged(span: KeyspaceSpan): void {
+    const { view } = this.#options;
+    const { keyspaceId } = span;
+    const { startKey, endKey } = toKeySpan(span);
+    let left = promptChecksMax;
+    for (const { shardId } of view.state.shards.in(keyspaceId, startKey, endKey)) {
+      if (left-- > 0) {
+        this.shardChanged(shardId);
+        continue;
+      }
+      view.census.rulesChanged(keyspaceId);
+      this.#backlogs.set(`keyspace ${keyspaceId}`, listIds(view.state.shards.in(keyspaceId)));
+      return;
+    }
   }
 
   shardRemoved(shardId: number): void {
@@ -145,7 +167,7 @@ export class Planner {
   checkShards(isTimeUp: () => boolean): void {
     if (!this.#options.view.isWarmedUp()) return;
     this.#noticeDownStores();
-    this.#takeFromStores();
+    this.#takeFromBacklogs();
     this.#takeWaiting();
     this.#fillFromPatrol();
     const context = this.context();
@@ -236,14 +258,14 @@ export class Planner {
     }
   }
 
-  #takeFromStores(): void {
+  #takeFromBacklogs(): void {
     let left = checksPerTickMax;
-    for (const [storeId, shardIds] of this.#storesToCheck) {
+    for (const [subject, shardIds] of this.#backlogs) {
       for (let next = shardIds.next(); next.done !== true; next = shardIds.next()) {
         this.#toCheck.set(next.value, true);
         if (--left === 0) return;
       }
-      this.#storesToCheck.delete(storeId);
+      this.#backlogs.delete(subject);
     }
   }
 
@@ -270,4 +292,8 @@ export class Planner {
       left--;
     }
   }
+}
+
+function* listIds(shards: Iterable<{ readonly shardId: number }>): Iterator<number> {
+  for (const { shardId } of shards) yield shardId;
 }

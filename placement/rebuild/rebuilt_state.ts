@@ -243,10 +243,15 @@ function planMissingShards(state: ClusterState): void {
   }
 }
 
-/** Copies the records that belong to single shards. */
+/** Copies the records that belong to single shards or to their keys. */
 function copyShardRecords(state: ClusterState, source: ClusterState, survivor: ClusterState | null): void {
   const exists = ({ shardId }: { readonly shardId: number }): boolean => state.shards.get(shardId) !== undefined;
   for (const target of [...source.targets.all()].filter(exists)) state.targets.put(target);
+  for (const override of source.overrides.all()) {
+    if (state.keyspaces.get(override.keyspaceId) !== undefined) state.overrides.put(override);
+  }
+  // A store may know of a later cluster version than the records.
+  state.convertTargets();
   for (const verdict of [...(survivor?.scrubResults.all() ?? [])].filter(exists)) state.scrubResults.put(verdict);
   for (const recovery of source.recoveries.all()) {
     const confVer = state.shards.get(recovery.shardId)?.epoch.confVer ?? 0;

@@ -14,11 +14,11 @@ import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
 import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
 import { describeStep, mergeBlocker, type Step, stepEffect } from '../operators/step.js';
-import type { PlacementMember } from '../group/placement_member.js';
-import type { ShardRecord, DesiredReplicas } from '../state/state_records.js';
+import { toHexSpan } from '../state/hex_spans.js';
+import type { DesiredReplicas, OverrideChange, ReplicaRequest, ShardRecord } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
 import { findNeverRule } from '../planning/rules/leader_rank.js';
-import { labelsText } from '../planning/rules/placement_rules.js';
+import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
@@ -28,15 +28,14 @@ import { voterStores } from './zone_warnings.js';
 /**
  * Operators that administrators request.
  *
- * Adding or removing a replica also changes the shard's desired replicas (ShardTarget), because the replica
- * checker would otherwise undo it immediately. One command records the operator and the target before the
- * operator starts, so that the next placement leader can resume it. If the operator fails, the command that
- * records its end restores the previous target.
+ * Adding or removing a replica also changes the override of the shard's keys, because the replica checker
+ * would otherwise undo it immediately. One command records the operator and the override before the operator
+ * starts, so that the next placement leader can resume it. If the operator fails, the command that records
+ * its end restores the previous override.
  */
 interface RequestedChange {
   readonly plan: OperatorPlan;
-  /** The shard's new target, if it changes. */
-  readonly target?: DesiredReplicas;
+  readonly request?: ReplicaRequest;
 }
 
 /** The most ids that an operator needs: its own, and those of a split's new shard and its replicas. */
@@ -117,8 +116,13 @@ export async function planReplicaChange(
     ...before.filter(({ storeId }) => !remove.includes(storeId)),
     ...promote.map((id) => view.state.stores.find(id)),
   ];
-  const label = findSpreadLabel(view.state, view.effectiveRules(shard));
-  const warnings: string[] = [];
+  const rules = view.effectiveRules(shard);
+  const label = findSpreadLabel(view.state, rules);
+  const warnings = promote
+    .filter((storeId) => !hasLabels(view.state.stores.find(storeId), rules.votersOn))
+    .map(
+      (storeId) => `store ${storeId} does not have ${labelsText(rules.votersOn)}, so the policy would move the replica`,
+    );
   if (label !== null && dependsOnOneZone(after, label))
     warnings.push(`the shard would lose its quorum with one ${label}`);
   if (after.length < before.length && after.length < 3)
@@ -133,10 +137,17 @@ async function awaitOutcome(
   requested: 'success' | 'canceled',
 ): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
   if (wait) await until(() => isFinished(operator));
-  return {
-    operator: operatorToWire(operator, work.view.nowMs),
-    error: wait ? toOperatorError(operator, requested, member.leading === work) : undefined,
-  };
+  // Until the log has its end, the next leader would resume the operator, and undo its override if it failed.
+  const isOpen = (): boolean => member.state.operators.get(operator.operatorId)?.overridesBefore !== undefined;
+  if (wait && isFinished(operator) && isOpen() && member.leading === work) {
+    const ended = member.proposer.propose({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] });
+    await ended.catch((error: unknown) => {
+      throw error instanceof TypedFailure ? new TypedFailure(handedOver(operator)) : error;
+    });
+  }
+  let error = wait ? toOperatorError(operator, requested, member.leading === work) : undefined;
+  if (wait && isOpen() && member.leading !== work) error = handedOver(operator);
+  return { operator: operatorToWire(operator, work.view.nowMs), error };
 }
 
 /** The error for a waiting caller, or undefined if the operator finished as wanted or is still running. */
@@ -145,35 +156,47 @@ function toOperatorError(
   requested: 'success' | 'canceled',
   isStillLeader: boolean,
 ): TypedError | undefined {
-  const { operatorId, state, reason } = operator;
+  const { state, reason } = operator;
   if (isFinished(operator)) {
     return state === requested ? undefined : failedPrecondition(`OPERATOR_${state.toUpperCase()}`, reason);
   }
-  if (isStillLeader) return undefined;
+  return isStillLeader ? undefined : handedOver(operator);
+}
+
+function handedOver({ operatorId }: Operator): TypedError {
   const message = `the placement leader changed; the next one continues operator ${operatorId}`;
   return failedPrecondition('OPERATOR_HANDED_OVER', message);
 }
 
 /** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */
-async function begin(
-  { member, work, caller }: LeaderContext,
-  shard: ShardRecord,
-  change: RequestedChange,
-): Promise<Operator> {
+async function begin(ctx: LeaderContext, shard: ShardRecord, change: RequestedChange): Promise<Operator> {
+  const { member, work, caller } = ctx;
   const { controller } = work.planner;
   const { user } = caller.author;
   const admission = controller.admit({ ...change.plan, ...(user !== '' && { user }) }, 'record');
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
-  const target = change.target === undefined ? null : normalizeTarget(member, shard, change.target);
+  const desired = toDesiredReplicas(ctx, shard, change.request);
   try {
-    await member.proposer.propose({ kind: 'startOperator', operator: toRecord(operator, work.clocks()), target });
+    await Promise.all([
+      desired.override && recordEndedOperators(ctx, shard.shardId),
+      member.proposer.propose({ kind: 'startOperator', operator: toRecord(operator, work.clocks()), ...desired }),
+    ]);
   } catch (error) {
     if (!isFinished(operator)) controller.cancel(operator.operatorId, 'it could not be recorded');
     throw error;
   }
   if (member.leading === work) controller.release(operator);
   return operator;
+}
+
+/** An earlier operator that has failed must restore its override before the next one changes it. */
+async function recordEndedOperators({ member, work }: LeaderContext, shardId: number): Promise<void> {
+  const operators = work.planner.table
+    .history()
+    .filter(({ plan, operatorId }) => plan.shardId === shardId && member.state.operators.isRunning(operatorId))
+    .map((operator) => toRecord(operator, work.clocks()));
+  if (operators.length > 0) await member.proposer.propose({ kind: 'recordOperators', operators });
 }
 
 /**
@@ -222,11 +245,24 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
   rejectPrecondition('OPERATOR_RUNNING', message);
 }
 
-/** Normalizes a target. If it equals the keyspace's default, `voters` is 0, which deletes the target. */
-function normalizeTarget(member: PlacementMember, shard: ShardRecord, target: DesiredReplicas): DesiredReplicas {
-  const defaultCount = member.state.keyspaces.get(shard.keyspaceId)?.replicaCount;
-  const asUsual = target.voters === defaultCount && target.learnerStoreIds.length === 0;
-  return asUsual ? { voters: 0, learnerStoreIds: [] } : target;
+/**
+ * Converts a request to the form that the cluster version records. The policy's own number is no override.
+ */
+function toDesiredReplicas(
+  { work: { view } }: LeaderContext,
+  shard: ShardRecord,
+  request: ReplicaRequest | undefined,
+): { readonly target: DesiredReplicas | null; readonly override?: OverrideChange } {
+  if (request === undefined) return { target: null };
+  const { rules, policyVoters, override, boundary } = view.policyOf(shard);
+  if (view.state.usesOverrides) {
+    const usual = request.voters === policyVoters && boundary === undefined ? { voters: 0 } : {};
+    return { target: null, override: { keyspaceId: shard.keyspaceId, ...toHexSpan(shard), ...request, ...usual } };
+  }
+  const { voters = rules.voters, addLearnerOn, removeLearnerOn } = request;
+  const learnerStoreIds = (override?.learnerStoreIds ?? []).filter((storeId) => storeId !== removeLearnerOn);
+  if (addLearnerOn !== undefined) learnerStoreIds.push(addLearnerOn);
+  return { target: { voters: voters === policyVoters && learnerStoreIds.length === 0 ? 0 : voters, learnerStoreIds } };
 }
 
 /** Checks that the store may get a replica of the shard. */
@@ -262,17 +298,12 @@ function countVoters(shard: ShardRecord): number {
   return shard.replicas.filter((r) => r.role === ReplicaRole.VOTER).length;
 }
 
-function targetLearners({ member }: LeaderContext, shard: ShardRecord): readonly number[] {
-  return member.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];
-}
-
 function buildAdminPlan(shard: ShardRecord, kind: string, steps: readonly Step[]): OperatorPlan {
   return { shardId: shard.shardId, kind, source: 'admin', steps, reason: 'requested by an administrator' };
 }
 
 export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean): ChangeFor {
   return (shard) => {
-    const learners = targetLearners(ctx, shard);
     const existing = replicaOn(shard, storeId);
     if (existing?.role === ReplicaRole.LEARNER && !learner) return promoteLearner(ctx, storeId)(shard);
     checkNewHolder(ctx, shard, storeId, 0);
@@ -282,12 +313,12 @@ export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean
     if (learner) {
       return {
         plan: buildAdminPlan(shard, 'add-learner', [{ kind: 'addLearner', storeId, replicaId: 0 }]),
-        target: { voters: ctx.member.state.targetVoters(shard), learnerStoreIds: [...learners, storeId] },
+        request: { addLearnerOn: storeId },
       };
     }
     return {
       plan: buildAdminPlan(shard, 'add-replica', addSteps(storeId)),
-      target: { voters: countVoters(shard) + 1, learnerStoreIds: learners },
+      request: { voters: countVoters(shard) + 1 },
     };
   };
 }
@@ -302,13 +333,12 @@ export function moveReplica(ctx: LeaderContext, fromStoreId: number, toStoreId: 
         plan: buildAdminPlan(shard, 'move-replica', moveSteps(ctx.work.view, shard, fromStoreId, toStoreId, loads)),
       };
     }
-    const learners = targetLearners(ctx, shard).filter((id) => id !== fromStoreId);
     return {
       plan: buildAdminPlan(shard, 'move-replica', [
         { kind: 'addLearner', storeId: toStoreId, replicaId: 0 },
         { kind: 'removePeer', storeId: fromStoreId, replicaId: replica.replicaId },
       ]),
-      target: { voters: ctx.member.state.targetVoters(shard), learnerStoreIds: [...learners, toStoreId] },
+      request: { addLearnerOn: toStoreId, removeLearnerOn: fromStoreId },
     };
   };
 }
@@ -326,10 +356,7 @@ export function removeReplica(ctx: LeaderContext, storeId: number): ChangeFor {
         'remove-replica',
         removeSteps(ctx.work.view, shard, storeId, replica.replicaId, loads),
       ),
-      target: {
-        voters: isVoter ? countVoters(shard) - 1 : ctx.member.state.targetVoters(shard),
-        learnerStoreIds: targetLearners(ctx, shard).filter((id) => id !== storeId),
-      },
+      request: { ...(isVoter && { voters: countVoters(shard) - 1 }), removeLearnerOn: storeId },
     };
   };
 }
@@ -344,10 +371,7 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
       // The first step waits until the learner has caught up, because a lagging voter would slow down the
       // quorum.
       plan: buildAdminPlan(shard, 'promote-learner', addSteps(storeId, replica.replicaId)),
-      target: {
-        voters: countVoters(shard) + 1,
-        learnerStoreIds: targetLearners(ctx, shard).filter((id) => id !== storeId),
-      },
+      request: { voters: countVoters(shard) + 1, removeLearnerOn: storeId },
     };
   };
 }
@@ -373,8 +397,13 @@ export function releaseShard(shard: ShardRecord): RequestedChange {
 
 export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFor {
   return (shard) => {
-    const blocker = mergeBlocker(shard, ctx.member.state.shards.find(targetShardId));
+    const target = ctx.member.state.shards.find(targetShardId);
+    const blocker = mergeBlocker(shard, target);
     if (blocker !== null) rejectPrecondition('NOT_MERGEABLE', blocker);
+    if (ctx.work.view.areSeparated(shard, target)) {
+      const problem = `a boundary of a range or an override separates shards ${shard.shardId} and ${targetShardId}`;
+      rejectPrecondition('NOT_MERGEABLE', `${problem}: change the policy, or remove the override`);
+    }
     const step: Step = { kind: 'mergeShards', targetShardId, version: shard.epoch.version };
     return { plan: buildAdminPlan(shard, 'merge-shards', [step]) };
   };

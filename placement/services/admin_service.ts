@@ -9,7 +9,13 @@ import type {
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
-import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
+import {
+  withRanges,
+  createKeyspace,
+  checkKeyspaceRequest,
+  describePlan,
+  planKeyspace,
+} from '../leader/keyspace_creation.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, workPerTurnMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
@@ -36,14 +42,19 @@ import {
 import { getActivity, listSlowRequests } from './activity_service.js';
 import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
-import { atLeader, type LeaderContext, local } from './unary.js';
+import { catchUp, type UnaryContext, atLeader, type LeaderContext, local } from './unary.js';
 import { getLimits, setLimits } from './limits_service.js';
-import { checkPolicy, checkPolicyFits, getPolicy, setPolicy } from './policy_service.js';
+import { checkRangeRules, checkPolicy, checkPolicyFits, getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
 import { findDrainWarnings } from './zone_warnings.js';
+import { rangePolicyVersion } from '../../src/model/cluster_version.js';
+import { rangePolicyName } from '../../src/model/range_policy.js';
+import { getOverrides, removeOverrides } from './override_service.js';
+import { checkOverrides, checkRanges } from './range_checks.js';
+import { requireClusterVersion } from './version_check.js';
 
 /**
  * The service for administrators and tools. The leader serves most calls, because only it has store reports.
@@ -51,7 +62,13 @@ import { findDrainWarnings } from './zone_warnings.js';
 export function adminService(member: PlacementMember): AdminServer {
   const methods = AdminService;
   return {
-    createKeyspace: atLeader(member, methods.createKeyspace, (request, ctx) => makeKeyspace(ctx, request)),
+    createKeyspace: atLeader(
+      member,
+      methods.createKeyspace,
+      (request, ctx) => makeKeyspace(ctx, request),
+      'repeatable',
+      checkRangeVersion,
+    ),
     dropKeyspace: atLeader(member, methods.dropKeyspace, async ({ name }, { work, caller }) => {
       const keyspace = member.state.keyspaces.named(name);
       // A repeated request waits for the drop that it began.
@@ -114,8 +131,22 @@ export function adminService(member: PlacementMember): AdminServer {
     whyStore: atLeader(member, methods.whyStore, ({ storeId }, ctx) =>
       decisionsToWire(ctx, explainStore(ctx.work.planner.explainContext(), member.state.stores.find(storeId))),
     ),
-    setKeyspacePolicy: atLeader(member, methods.setKeyspacePolicy, (request, ctx) => setPolicy(ctx, request)),
-    getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) => getPolicy(member, keyspace)),
+    setKeyspacePolicy: atLeader(
+      member,
+      methods.setKeyspacePolicy,
+      (request, ctx) => setPolicy(ctx, request),
+      'repeatable',
+      checkRangeVersion,
+    ),
+    getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) =>
+      member.paced.run(getPolicy(member, keyspace)),
+    ),
+    listReplicaOverrides: atLeader(member, methods.listReplicaOverrides, ({ keyspace }) =>
+      getOverrides(member.state, keyspace),
+    ),
+    removeReplicaOverrides: atLeader(member, methods.removeReplicaOverrides, (request, ctx) =>
+      removeOverrides(ctx, request),
+    ),
     setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
     getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
     getSettings: atLeader(member, methods.getSettings, (_request, { work }) => ({ settings: work.settings.list() })),
@@ -197,14 +228,31 @@ function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatu
   };
 }
 
+/** The leader may be of an earlier release, and would ignore the ranges of a request that is forwarded. */
+async function checkRangeVersion(
+  { ranges, overrides }: Pick<CreateKeyspaceRequest, 'ranges' | 'overrides'>,
+  ctx: UnaryContext,
+): Promise<void> {
+  const count = (ranges?.ranges.length ?? 0) + (overrides?.overrides.length ?? 0);
+  if (count === 0 || ctx.member.state.usesOverrides) return;
+  await catchUp(ctx);
+  requireClusterVersion(ctx.member.state, rangePolicyVersion, rangePolicyName);
+}
+
 async function makeKeyspace(
   ctx: LeaderContext,
   request: CreateKeyspaceRequest,
 ): Promise<{ keyspace: Keyspace | undefined; changes: string[] }> {
   const { member, work, caller, until } = ctx;
   const policy = request.policy === undefined ? null : checkPolicy(request.policy);
-  const spec = checkKeyspaceRequest(request, policy, chooseReplicaCount(member.state));
-  checkPolicyFits(member, spec.rules);
+  const basic = checkKeyspaceRequest(request, policy, chooseReplicaCount(member.state));
+  const { name, rules, partitioning } = basic;
+  checkPolicyFits(member, rules);
+  const ranges = await member.paced.run(checkRanges(request.ranges?.ranges ?? [], partitioning));
+  const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges));
+  const overrides = checkOverrides(member.state, request.overrides?.overrides ?? [], partitioning);
+  if (overrides.length > 0) requireClusterVersion(member.state, rangePolicyVersion, 'a keyspace with overrides');
+  const spec = withRanges(basic, resolved, overrides);
   if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
   const keyspaceId = await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${spec.name}`], () =>
     createKeyspace(ctx, spec),

@@ -21,6 +21,8 @@ import { findFailingOperators, findHangingOperators } from './operator_issues.js
 import type { ClockReport, LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
+import { findPolicyWarnings } from './policy_warnings.js';
+import { namePolicy } from '../planning/rules/shard_policy.js';
 
 /** A problem in the cluster. A drain is not a problem in itself, but its blocked shards are. */
 export interface HealthIssue {
@@ -112,6 +114,7 @@ function judgeHealth(
           ...findPauseWarnings(work),
           ...findProbationWarnings(work),
           ...findZoneWarnings(work.view),
+          ...findPolicyWarnings(work.view),
           ...findLimitWarnings(work),
           ...findOrphanWarnings(work),
           ...findFailingOperators(work.planner.table, work.view.nowMs, (id) => state.shards.get(id) !== undefined),
@@ -198,7 +201,7 @@ function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked,
   for (const shardId of takeListed(blocked.stuck).sort((a, b) => a - b)) {
     const { desired, blocker } = must(blocked.get(shardId), 'a blocked shard');
     const reason = `${desired.reason}; ${describeBlockingReason(blocker, view.nowMs)}`;
-    add(`shard ${shardId}: ${reason}`, `skerry shard why ${shardId}`);
+    add(`${nameShard(view, shardId)}: ${reason}`, `skerry shard why ${shardId}`);
   }
   if (blocked.stuck.size > listedIssuesMax) {
     const more = plural(blocked.stuck.size - listedIssuesMax, 'more shard is', 'more shards are');
@@ -206,6 +209,14 @@ function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked,
   }
   for (const { problem, command } of findHangingOperators(table, view.nowMs)) add(problem, command);
   return found;
+}
+
+/** Also names the shard's range, if it is in one. */
+function nameShard(view: LeaderWork['view'], shardId: number): string {
+  const shard = view.state.shards.get(shardId);
+  const policy = shard && view.policyOf(shard);
+  if (shard === undefined || policy?.range === undefined) return `shard ${shardId}`;
+  return `shard ${shardId} (${namePolicy(policy, view.state.keyspaces.find(shard.keyspaceId).name)})`;
 }
 
 function takeListed<T>(items: Iterable<T>): T[] {

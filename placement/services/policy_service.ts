@@ -1,7 +1,15 @@
-import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
+import { plural } from '../../src/base/plural.js';
+import { nameRange, rangePolicyName } from '../../src/model/range_policy.js';
+import { leaderPolicyVersion, rangePolicyVersion } from '../../src/model/cluster_version.js';
 import { hasRefinedRules, refinedRulesName } from '../../src/model/placement_policy.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
-import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
+import type {
+  GetKeyspacePolicyResponse,
+  LabelRule,
+  PlacementPolicy,
+  RangePolicy,
+  SetKeyspacePolicyRequest,
+} from '../../src/gen/skerry/v1/admin.js';
 import {
   labelBytesMax,
   labelsPerStoreMax,
@@ -13,7 +21,13 @@ import {
 import type { PlacementMember } from '../group/placement_member.js';
 import { type PlacementRules, plainRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
-import { rejectArgument } from '../typed_failure.js';
+import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
+import type { Steps } from '../paced_work.js';
+import { toKeySpan } from '../state/hex_spans.js';
+import { listRanges } from '../state/policy_export.js';
+import type { KeyspaceRecord, RangeSet } from '../state/state_records.js';
+import { rejectArgument, TypedFailure } from '../typed_failure.js';
+import { checkRanges, checkRangeSpace, checkRuleCount } from './range_checks.js';
 import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
 import type { LeaderContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
@@ -21,21 +35,80 @@ import { requireClusterVersion } from './version_check.js';
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
 export async function setPolicy(
   { member, work, caller }: LeaderContext,
-  { keyspace: name, policy, plan }: SetKeyspacePolicyRequest,
+  { keyspace: name, policy, plan, ranges: requested }: SetKeyspacePolicyRequest,
 ): Promise<{ changes: string[] }> {
   const keyspace = member.state.keyspaces.findNamed(name);
+  const { keyspaceId, partitioning } = keyspace;
   const rules = checkPolicy(policy);
   checkPolicyFits(member, rules);
-  const changes = await member.paced.run(planPolicy(work.planner.context(), keyspace.keyspaceId, rules));
+  const ranges = requested ? await member.paced.run(checkRanges(requested.ranges, partitioning)) : keyspace.ranges;
+  const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges));
+  const changes = await member.paced.run(planPolicy(work.planner.context(), keyspace, resolved));
+  changes.push(...describeKept(member, keyspace, requested === undefined ? 'kept' : ranges));
   if (plan) return { changes };
-  await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId: keyspace.keyspaceId, rules });
+  const replaced = requested !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
+  await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced });
   work.events.add('keyspace', `the policy of keyspace ${name} was set`, { user: caller.author.user });
   return { changes };
 }
 
-export function getPolicy(member: PlacementMember, name: string): { policy: PlacementPolicy } {
-  const { rules, replicaCount } = member.state.keyspaces.findNamed(name);
-  return { policy: rules ?? plainRules(replicaCount) };
+/** Says what happens to the rules that the request does not mention. */
+function describeKept(
+  { state }: PlacementMember,
+  keyspace: KeyspaceRecord,
+  ranges: RangeSet | 'kept' | undefined,
+): string[] {
+  const lines: string[] = [];
+  const before = keyspace.ranges?.list.length ?? 0;
+  if (before > 0 && ranges === 'kept') lines.push(`${plural(before, 'range is', 'ranges are')} kept`);
+  if (before > 0 && ranges === undefined) lines.push(`${plural(before, 'range is', 'ranges are')} removed`);
+  const fixed = state.overrides.of(keyspace.keyspaceId).filter(({ voters }) => voters !== 0).length;
+  if (fixed > 0) {
+    const overrides = plural(fixed, 'override keeps its', 'overrides keep their');
+    lines.push(`${overrides} number of voters: see skerry keyspace overrides list ${keyspace.name}`);
+  }
+  return lines;
+}
+
+export function* getPolicy({ state }: PlacementMember, name: string): Steps<Omit<GetKeyspacePolicyResponse, 'error'>> {
+  const keyspace = state.keyspaces.findNamed(name);
+  const ranges: RangePolicy[] = [];
+  for (const range of listRanges(keyspace)) {
+    ranges.push(range);
+    yield 1;
+  }
+  return {
+    policy: keyspace.rules ?? plainRules(keyspace.replicaCount),
+    ranges: ranges.length === 0 ? undefined : { ranges },
+  };
+}
+
+/**
+ * Resolves a policy, and checks the rules that each of its ranges has after inheritance.
+ * @throws TypedFailure that names the range
+ */
+export function* checkRangeRules(
+  member: PlacementMember,
+  name: string,
+  base: PlacementRules,
+  ranges: RangeSet | undefined,
+): Steps<ResolvedPolicy> {
+  const resolved = new ResolvedPolicy(base, ranges);
+  if (ranges === undefined) return resolved;
+  requireClusterVersion(member.state, rangePolicyVersion, rangePolicyName);
+  checkRangeSpace(member.state, name, ranges);
+  checkRuleCount(resolved.distinct.size - 1);
+  yield ranges.list.length;
+  for (const [rules, range] of resolved.distinct) {
+    if (range === undefined) continue;
+    try {
+      checkPolicyFits(member, checkPolicy(rules));
+    } catch (error) {
+      throw error instanceof TypedFailure ? error.about(nameRange(toKeySpan(range))) : error;
+    }
+    yield member.state.stores.size;
+  }
+  return resolved;
 }
 
 /** @throws TypedFailure InvalidArgument that names the field */

@@ -6,6 +6,7 @@ import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { findSpreadLabel, zonesMin } from '../view/failure_domains.js';
+import { namePolicy } from '../planning/rules/shard_policy.js';
 
 /** The number of keyspaces that get a warning. */
 const listedKeyspacesMax = 5;
@@ -15,12 +16,15 @@ export function voterStores({ state }: ClusterView, { replicas }: ShardRecord): 
 }
 
 /** Warns of keyspaces in which one zone holds a quorum that could be spread. */
-export function findZoneWarnings({ state, census }: ClusterView): HealthWarning[] {
+export function findZoneWarnings(view: ClusterView): HealthWarning[] {
+  const { state, census } = view;
   const warnings: HealthWarning[] = [];
   for (const { keyspaceId, name } of state.keyspaces.all()) {
-    const { exposed, spreadLabel } = census.keyspace(keyspaceId);
-    const [shardId] = exposed;
-    if (shardId === undefined || spreadLabel === null) continue;
+    const { exposed } = census.keyspace(keyspaceId);
+    const [shardId = 0] = exposed;
+    const shard = state.shards.get(shardId);
+    const spreadLabel = shard === undefined ? null : findSpreadLabel(state, view.effectiveRules(shard));
+    if (spreadLabel === null) continue;
     const problem = `${plural(exposed.size, 'shard')} of keyspace ${name} would lose the quorum with one ${spreadLabel}`;
     if (warnings.push({ problem, command: `skerry shard why ${shardId}` }) === listedKeyspacesMax) break;
   }
@@ -34,14 +38,15 @@ export function findDrainWarnings(view: ClusterView, storeId: number): string[] 
   /** Most keyspaces have the same rules, and each check of them visits all stores. */
   const safeRules = new Set<string>();
   for (const keyspace of view.state.keyspaces.all()) {
-    const rules = view.keyspaceRules(keyspace);
-    const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
-    if (rules.voters < zonesMin || safeRules.has(name)) continue;
-    const label = findSpreadLabel(view.state, rules);
-    const eligible = others.filter((store) => hasLabels(store, rules.votersOn));
-    if (label === null || distinctValues(eligible, label) >= zonesMin) safeRules.add(name);
-    else warnings.push(`keyspace ${keyspace.name} would lose its quorum with one ${label}`);
-    if (warnings.length === listedKeyspacesMax) break;
+    for (const [rules, range] of view.keyspacePolicy(keyspace.keyspaceId).distinct) {
+      const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
+      if (rules.voters < zonesMin || safeRules.has(name)) continue;
+      const label = findSpreadLabel(view.state, rules);
+      const eligible = others.filter((store) => hasLabels(store, rules.votersOn));
+      if (label === null || distinctValues(eligible, label) >= zonesMin) safeRules.add(name);
+      else warnings.push(`${namePolicy({ range }, keyspace.name)} would lose its quorum with one ${label}`);
+      if (warnings.length === listedKeyspacesMax) return warnings;
+    }
   }
   return warnings;
 }

@@ -2,22 +2,27 @@ import { assert, must } from '../../src/base/assert.js';
 import {
   type ClusterVersion,
   initialClusterVersion,
+  rangePolicyVersion,
   versionConflict,
   versionHoldKey,
 } from '../../src/model/cluster_version.js';
-import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
+import { membersMax, overridesMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists, serverIsBusy } from '../../src/model/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
+import { subtractSpan, toHexSpan, wholeKeyspace } from './hex_spans.js';
 import { containsId, excludeId } from './id_ranges.js';
 import { KeyspaceTable } from './keyspace_table.js';
 import { type MemberCommand, MemberTable } from './member_table.js';
 import { MetadataTable } from './metadata_table.js';
 import { type OperatorRecord, OperatorRecords } from './operator_records.js';
+import { OverrideTable } from './override_table.js';
 import type {
   KeyspaceRecord,
+  KeyspaceSpan,
+  OverrideSpan,
   MetaRecord,
   RecoveryRecord,
   ShardRecord,
@@ -46,6 +51,8 @@ export class ClusterState {
   readonly stores = new StoreTable();
   readonly keyspaces = new KeyspaceTable();
   readonly shards = new ShardTable();
+  readonly overrides = new OverrideTable();
+  /** Empty from rangePolicyVersion. */
   readonly targets = new ShardRecords<ShardTarget>();
   readonly recoveries = new ShardRecords<RecoveryRecord>();
   /** Shards whose replicas were found to differ. */
@@ -89,9 +96,9 @@ export class ClusterState {
     return this.keyspaces.get(keyspaceId) === undefined && containsId(this.#meta.skippedKeyspaceIds, keyspaceId);
   }
 
-  /** The number of voters that this shard should have. */
-  targetVoters(shard: ShardRecord): number {
-    return this.targets.get(shard.shardId)?.voters ?? this.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;
+  /** Whether manual changes of replicas are recorded as overrides, and no longer as shard targets. */
+  get usesOverrides(): boolean {
+    return this.clusterVersion.active >= rangePolicyVersion;
   }
 
   /** Whether the store belonged to this cluster and was removed. */
@@ -134,6 +141,7 @@ export class ClusterState {
     dropKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.find(keyspaceId)),
     shrinkKeyspace: (command) => this.#shrinkKeyspace(command),
     setKeyspaceRules: (command) => this.#setKeyspaceRules(command),
+    removeOverrides: ({ keyspaceId, start, end }) => this.#removeOverrides({ keyspaceId, start, end }),
     setKeyspaceLimits: (command) => this.#setKeyspaceLimits(command),
     markKeyspaceReady: ({ keyspaceId }) => this.#markKeyspaceReady(keyspaceId),
     updateShards: ({ shards }) => shards.filter((shard) => this.#updateShard(shard)).length,
@@ -208,6 +216,7 @@ export class ClusterState {
     const { active, required } = this.clusterVersion;
     if (nextStoreId === this.#meta.nextStoreId && version > active && version === required) {
       this.#setClusterVersion({ active: version, required });
+      this.convertTargets();
     }
     return this.clusterVersion.active;
   }
@@ -238,18 +247,20 @@ export class ClusterState {
     }
     this.stores.delete(store);
     this.#changes.stores.add(storeId);
+    this.#forgetLearnersOn(storeId);
     return storeId;
   }
 
   #createKeyspace(command: StateCommand<'createKeyspace'>): number {
-    const { name, partitioning, replicaCount, initialShards, rules } = command;
+    const { name, partitioning, replicaCount, initialShards, rules, ranges, overrides } = command;
     if (this.keyspaces.named(name) !== undefined) {
       throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
     }
     const keyspaceId = this.#meta.nextKeyspaceId;
     this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
-    const requested = rules === undefined ? {} : { rules };
+    const requested = { ...(rules && { rules }), ...(ranges && { ranges }) };
     this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested });
+    if (overrides !== undefined) this.#putOverrides({ keyspaceId, ...wholeKeyspace }, overrides);
     return keyspaceId;
   }
 
@@ -283,6 +294,7 @@ export class ClusterState {
     const { keyspaceId } = keyspace;
     this.#dropShards(keyspaceId, Infinity);
     this.shards.forgetKeyspace(keyspaceId);
+    this.#putOverrides({ keyspaceId, ...wholeKeyspace }, []);
     this.keyspaces.delete(keyspace);
     if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
     this.#changes.keyspaces.add(keyspaceId);
@@ -310,8 +322,10 @@ export class ClusterState {
     }
   }
 
-  #setKeyspaceRules({ keyspaceId, rules }: StateCommand<'setKeyspaceRules'>): number {
-    this.#putKeyspace({ ...this.keyspaces.find(keyspaceId), rules, replicaCount: rules.voters });
+  #setKeyspaceRules({ keyspaceId, rules, ranges }: StateCommand<'setKeyspaceRules'>): number {
+    const changed = { rules, replicaCount: rules.voters, ...(ranges !== undefined && { ranges: ranges ?? undefined }) };
+    this.#putKeyspace({ ...this.keyspaces.find(keyspaceId), ...changed });
+    this.#changes.ruleSpans.push({ keyspaceId, ...wholeKeyspace });
     return keyspaceId;
   }
 
@@ -392,42 +406,113 @@ export class ClusterState {
     return requested.length;
   }
 
-  #putTarget(shardId: number, { voters, learnerStoreIds }: DesiredReplicas): void {
-    if (voters === 0) this.targets.delete(shardId);
-    else this.targets.put({ shardId, voters, learnerStoreIds });
-    this.#changes.targets.add(shardId);
+  /** Converts all shard targets to overrides, if the cluster version has overrides. */
+  convertTargets(): void {
+    if (!this.usesOverrides) return;
+    // Members that loaded their rows at different times must assign the same ids.
+    for (const target of [...this.targets.all()].sort((a, b) => a.shardId - b.shardId)) {
+      this.targets.delete(target.shardId);
+      this.#changes.targets.add(target.shardId);
+      this.#putTarget(target.shardId, target);
+    }
   }
 
-  #startOperator({ operator, target }: StateCommand<'startOperator'>): number {
+  /** From rangePolicyVersion, only commands and operators from before its activation still have targets. */
+  #putTarget(shardId: number, { voters, learnerStoreIds }: DesiredReplicas): void {
+    const shard = this.shards.get(shardId);
+    if (shard === undefined) return;
+    if (!this.usesOverrides) {
+      if (voters === 0) this.targets.delete(shardId);
+      else this.targets.put({ shardId, voters, learnerStoreIds });
+      this.#changes.targets.add(shardId);
+      return;
+    }
+    const span = { keyspaceId: shard.keyspaceId, ...toHexSpan(shard) };
+    // A target has a number of voters even if only a learner was requested.
+    const isUsual = voters === this.keyspaces.get(shard.keyspaceId)?.replicaCount;
+    const learners = learnerStoreIds.filter((storeId) => !this.wasRemoved(storeId)).sort((a, b) => a - b);
+    this.#putOverrides(span, [{ ...span, voters: isUsual ? 0 : voters, learnerStoreIds: [...new Set(learners)] }]);
+  }
+
+  #putOverrides(span: KeyspaceSpan, parts: readonly OverrideSpan[]): void {
+    const changed = this.overrides.replace(span, parts, () => {
+      const { nextOverrideId = 1 } = this.#meta;
+      this.#setMeta({ nextOverrideId: nextOverrideId + 1 });
+      return nextOverrideId;
+    });
+    for (const overrideId of changed) this.#changes.overrides.add(overrideId);
+    if (changed.length > 0) this.#changes.ruleSpans.push(span);
+  }
+
+  #removeOverrides(span: KeyspaceSpan): number {
+    const count = this.overrides.overlapping(span.keyspaceId, span).length;
+    this.#putOverrides(span, []);
+    // An operator that fails later must not bring them back.
+    for (const record of this.operators.running()) {
+      const before = record.overridesBefore;
+      if (before?.keyspaceId !== span.keyspaceId) continue;
+      const parts = before.parts.flatMap((part) => subtractSpan(part, span));
+      this.operators.update({ ...record, overridesBefore: { ...before, parts } });
+      this.#changes.operators.add(record.operatorId);
+    }
+    return count;
+  }
+
+  /** A store that was removed can never have a learner again. */
+  #forgetLearnersOn(storeId: number): void {
+    const affected = [...this.overrides.all()].filter(({ learnerStoreIds }) => learnerStoreIds.includes(storeId));
+    for (const { keyspaceId, start, end } of affected.sort((a, b) => a.overrideId - b.overrideId)) {
+      const span = { keyspaceId, start, end };
+      this.#putOverrides(span, this.overrides.preview({ ...span, removeLearnerOn: storeId }));
+    }
+  }
+
+  #startOperator({ operator, target, override }: StateCommand<'startOperator'>): number {
     const { operatorId, shardId } = operator;
     this.shards.find(shardId);
     if (this.operators.isFull) throw new TypedFailure(serverIsBusy('placement.operators', operatorsBusyRetryMs));
-    const before = this.targets.get(shardId);
-    const targetBefore = { voters: before?.voters ?? 0, learnerStoreIds: before?.learnerStoreIds ?? [] };
-    const isNew = this.operators.update(target === null ? operator : { ...operator, targetBefore });
-    if (isNew && target !== null) this.#putTarget(shardId, target);
+    if (override !== undefined) {
+      const { keyspaceId, start, end } = override;
+      const parts = this.overrides.within(override);
+      if (this.overrides.size >= overridesMax && parts.length === 0) {
+        const remedy = 'use ranges in the policy, and remove overrides with skerry keyspace overrides remove';
+        rejectPrecondition('TOO_MANY_OVERRIDES', `a cluster can have at most ${overridesMax} overrides: ${remedy}`);
+      }
+      const isNew = this.operators.update({ ...operator, overridesBefore: { keyspaceId, start, end, parts } });
+      if (isNew) this.#putOverrides(override, this.overrides.preview(override));
+    } else {
+      const before = this.targets.get(shardId) ?? this.#findOverrideOf(shardId);
+      const targetBefore = { voters: before?.voters ?? 0, learnerStoreIds: before?.learnerStoreIds ?? [] };
+      const isNew = this.operators.update(target === null ? operator : { ...operator, targetBefore });
+      if (isNew && target !== null) this.#putTarget(shardId, target);
+    }
     this.#changes.operators.add(operatorId);
     return operatorId;
+  }
+
+  #findOverrideOf(shardId: number): DesiredReplicas | undefined {
+    const shard = this.shards.find(shardId);
+    return this.overrides.overlapping(shard.keyspaceId, toHexSpan(shard))[0];
   }
 
   /** Returns whether the record was accepted. A record that arrives after the operator's end is ignored. */
   #recordOperator(record: OperatorRecord): boolean {
     const { operatorId, shardId } = record;
-    const targetBefore = this.operators.isRunning(operatorId)
-      ? this.operators.get(operatorId)?.targetBefore
-      : undefined;
+    const running = this.operators.isRunning(operatorId) ? this.operators.get(operatorId) : undefined;
+    const { targetBefore, overridesBefore } = running ?? {};
     if (record.endedAtWallMs === 0) {
-      const taken = this.operators.update(targetBefore === undefined ? record : { ...record, targetBefore });
+      const undo = { ...(targetBefore && { targetBefore }), ...(overridesBefore && { overridesBefore }) };
+      const taken = this.operators.update({ ...record, ...undo });
       if (taken) this.#changes.operators.add(operatorId);
       return taken;
     }
     const dropped = this.operators.end(record);
     if (dropped === false) return false;
     for (const id of [operatorId, ...dropped]) this.#changes.operators.add(id);
-    const failed = record.state !== 'success';
-    if (failed && targetBefore !== undefined && this.shards.get(shardId) !== undefined) {
-      this.#putTarget(shardId, targetBefore);
-    }
+    if (record.state === 'success') return true;
+    if (targetBefore !== undefined) this.#putTarget(shardId, targetBefore);
+    if (overridesBefore !== undefined && this.keyspaces.get(overridesBefore.keyspaceId) !== undefined)
+      this.#putOverrides(overridesBefore, overridesBefore.parts);
     return true;
   }
 
@@ -518,6 +603,7 @@ export class ClusterState {
   #putStore(store: StoreRecord): void {
     this.stores.put(store);
     this.#changes.stores.add(store.storeId);
+    if (store.state === 'tombstone') this.#forgetLearnersOn(store.storeId);
   }
 
   #putKeyspace(keyspace: KeyspaceRecord): void {

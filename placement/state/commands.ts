@@ -6,7 +6,16 @@ import type { Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import type { OperatorRecord } from './operator_records.js';
-import type { AccessAuthor, RecoveryRecord, DesiredReplicas, StoredStoreState } from './state_records.js';
+import type {
+  AccessAuthor,
+  DesiredReplicas,
+  KeyspaceSpan,
+  OverrideChange,
+  OverrideSpan,
+  RangeSet,
+  RecoveryRecord,
+  StoredStoreState,
+} from './state_records.js';
 
 /** The commands in the placement group's log. They are deterministic, and allocate ids from the state. */
 export type PlacementCommand =
@@ -55,6 +64,9 @@ export type PlacementCommand =
       readonly initialShards: number;
       /** If absent, each shard has `replicaCount` voters on any stores. */
       readonly rules?: PlacementRules;
+      /** These two need rangePolicyVersion. */
+      readonly ranges?: RangeSet;
+      readonly overrides?: readonly OverrideSpan[];
     }
   /**
    * Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far.
@@ -71,8 +83,18 @@ export type PlacementCommand =
   | { readonly kind: 'shrinkKeyspace'; readonly keyspaceId: number; readonly count: number }
   /** Result: the keyspace id. */
   | { readonly kind: 'markKeyspaceReady'; readonly keyspaceId: number }
-  /** Sets the keyspace's placement rules, including its replica count. Result: the keyspace id. */
-  | { readonly kind: 'setKeyspaceRules'; readonly keyspaceId: number; readonly rules: PlacementRules }
+  /**
+   * Sets the keyspace's placement rules, including its replica count. Its ranges are kept if `ranges` is
+   * absent, and removed if it is null. That field needs rangePolicyVersion. Result: the keyspace id.
+   */
+  | {
+      readonly kind: 'setKeyspaceRules';
+      readonly keyspaceId: number;
+      readonly rules: PlacementRules;
+      readonly ranges?: RangeSet | null;
+    }
+  /** It needs rangePolicyVersion. Result: the number of overrides that were removed or narrowed. */
+  | ({ readonly kind: 'removeOverrides' } & KeyspaceSpan)
   /**
    * Changes the limits that are present, and keeps the others. 0 removes a limit. It needs cluster version 4.
    * Result: the keyspace id.
@@ -92,12 +114,17 @@ export type PlacementCommand =
   /** Skips the ids that may have been allocated before a restore, once for each restore. Result: 0. */
   | { readonly kind: 'skipIds'; readonly restoredAtMs: number }
   /**
-   * Records a requested operator together with the shard's new target. A target with 0 voters restores the
-   * keyspace's default, and null leaves the target unchanged. Result: the operator id.
+   * Records a requested operator together with its change of the overrides. Below rangePolicyVersion, it has
+   * the shard's new target instead: 0 voters remove the target, and null keeps it. Result: the operator id.
    */
-  | { readonly kind: 'startOperator'; readonly operator: OperatorRecord; readonly target: DesiredReplicas | null }
+  | {
+      readonly kind: 'startOperator';
+      readonly operator: OperatorRecord;
+      readonly target: DesiredReplicas | null;
+      readonly override?: OverrideChange;
+    }
   /**
-   * Records the progress or end of operators. An operator that failed restores its shard's previous target.
+   * Records the progress or end of operators. An operator that failed restores the previous overrides.
    * Result: the number of records accepted.
    */
   | { readonly kind: 'recordOperators'; readonly operators: readonly OperatorRecord[] }

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { operatorHistoryMax, recordedOperatorsMax } from '../limits.js';
-import type { DesiredReplicas } from './state_records.js';
+import type { DesiredReplicas, KeyspaceSpan, OverrideSpan } from './state_records.js';
 
 /** The current format of a record. A later format may have steps that this version does not know. */
 export const operatorRecordFormat = 1;
@@ -32,6 +32,8 @@ export interface OperatorRecord {
   readonly takingBack?: { readonly to: 'canceled' | 'timeout'; readonly why: string };
   /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
   readonly targetBefore?: DesiredReplicas;
+  /** The same from rangePolicyVersion: the keys whose overrides it has changed, and what they had before. */
+  readonly overridesBefore?: KeyspaceSpan & { readonly parts: readonly OverrideSpan[] };
 }
 
 /**

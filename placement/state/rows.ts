@@ -11,7 +11,7 @@ import { StateChanges } from './state_changes.js';
  *
  *   'a' applied position     'm' counters and cluster id     's' store      'k' keyspace
  *   'd' shard                't' shard target                'r' recovery   'p' placement member
- *   'o' operator             'f' shard whose replicas differ
+ *   'o' operator             'f' shard whose replicas differ                'x' replica override
  *   'c' access rules, one row as their proto
  *
  * An entry of the metadata table is 'p' ‖ 'v' ‖ its key, with the value version u64 ‖ bytes.
@@ -22,12 +22,13 @@ const jsonKinds = {
   stores: 0x73,
   keyspaces: 0x6b,
   targets: 0x74,
+  overrides: 0x78,
   recoveries: 0x72,
   members: 0x70,
   operators: 0x6f,
   scrubResults: 0x66,
 } as const;
-const jsonTables = ['stores', 'keyspaces', 'targets', 'recoveries', 'members', 'operators', 'scrubResults'] as const;
+const jsonTables = Object.keys(jsonKinds) as (keyof typeof jsonKinds)[];
 const kinds = { ...jsonKinds, applied: 0x61, shard: 0x64, meta: 0x6d, metadata: 0x76, access: 0x63 } as const;
 type RowKind = keyof typeof kinds;
 
@@ -53,7 +54,9 @@ export function isAppliedKey(key: Buffer): boolean {
 export const metaKey = rowKey('meta', 0);
 
 const catalogKinds: ReadonlySet<number | undefined> = new Set(
-  (['meta', 'access', 'stores', 'keyspaces', 'members', 'targets', 'recoveries'] as const).map((kind) => kinds[kind]),
+  (['meta', 'access', 'stores', 'keyspaces', 'members', 'targets', 'overrides', 'recoveries'] as const).map(
+    (kind) => kinds[kind],
+  ),
 );
 
 /** Whether a row belongs to the catalog, which the stores keep (leader/catalog_feed.ts). */
@@ -83,6 +86,7 @@ function catalogChanges(state: ClusterState): StateChanges {
   for (const { keyspaceId } of state.keyspaces.all()) changes.keyspaces.add(keyspaceId);
   for (const { memberId } of state.members.all()) changes.members.add(memberId);
   for (const { shardId } of state.targets.all()) changes.targets.add(shardId);
+  for (const { overrideId } of state.overrides.all()) changes.overrides.add(overrideId);
   for (const { shardId } of state.recoveries.all()) changes.recoveries.add(shardId);
   return changes;
 }

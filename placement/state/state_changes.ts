@@ -1,4 +1,4 @@
-import type { ShardRecord } from './state_records.js';
+import type { KeyspaceSpan, ShardRecord } from './state_records.js';
 
 /** The ids of the rows that commands have changed since the last takeChanges(). */
 export class StateChanges {
@@ -12,6 +12,9 @@ export class StateChanges {
   /** The last descriptors of the shards that were removed with their keyspace. */
   readonly droppedShards: ShardRecord[] = [];
   readonly targets = new Set<number>();
+  readonly overrides = new Set<number>();
+  /** The keys whose policy or overrides have changed. */
+  readonly ruleSpans: KeyspaceSpan[] = [];
   readonly recoveries = new Set<number>();
   readonly members = new Set<number>();
   readonly operators = new Set<number>();

@@ -3,6 +3,8 @@ import type { ClusterVersion } from '../../src/model/cluster_version.js';
 import type { Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { IdRange } from './id_ranges.js';
+import type { RangeRules } from '../../src/model/range_policy.js';
+import type { HexSpan } from './hex_spans.js';
 
 /** The administrative state of a store. Its liveness is observed separately (view/cluster_view.ts). */
 export type StoredStoreState = 'up' | 'maintenance' | 'draining' | 'tombstone';
@@ -32,10 +34,27 @@ export interface KeyspaceRecord {
   readonly phase: KeyspacePhase;
   /** If absent, each shard has `replicaCount` voters on any stores. */
   readonly rules?: PlacementRules;
+  /** Absent if the policy has no ranges. */
+  readonly ranges?: RangeSet | undefined;
   /** Absent if the keyspace has neither a quota nor a rate limit. */
   readonly limits?: Readonly<KeyspaceLimits> | undefined;
   /** Set while the shards of a dropped keyspace are being removed. Its phase is then `planning`. */
   readonly isDropped?: true | undefined;
+}
+
+/** The ranges of a policy. Two of them are disjoint, or one contains the other. */
+export interface RangeSet {
+  /** In the order of their start, and a wider range before those within it. */
+  readonly list: readonly RangeRecord[];
+  /** Most ranges share their rules with others, so each set of rules is stored once. */
+  readonly rules: readonly RangeRules[];
+  /** What the ranges count against the limits on their size. */
+  readonly bytes: number;
+}
+
+export interface RangeRecord extends HexSpan {
+  /** A position in RangeSet.rules. */
+  readonly rules: number;
 }
 
 /** The last accepted descriptor of a shard. In a new shard, the first replica is the initial leader. */
@@ -45,15 +64,40 @@ export interface ShardRecord extends Shard {
   epoch: Epoch;
 }
 
-/** The replicas that a shard should have. */
-export type DesiredReplicas = Omit<ShardTarget, 'shardId'>;
-
-/** Overrides the keyspace's replica counts for one shard, after a replica was added or removed manually. */
-export interface ShardTarget {
-  readonly shardId: number;
+/** What manual changes of replicas have requested. It takes precedence over the policy. */
+export interface DesiredReplicas {
+  /** 0 if the policy determines the number of voters. */
   readonly voters: number;
   /** Stores that should have a learner. */
   readonly learnerStoreIds: readonly number[];
+}
+
+export interface KeyspaceSpan extends HexSpan {
+  readonly keyspaceId: number;
+}
+
+export interface OverrideSpan extends HexSpan, DesiredReplicas {}
+
+/** A manual change belongs to the keys that its shard had, so it outlasts splits and merges. */
+export interface OverrideRecord extends OverrideSpan, KeyspaceSpan {
+  readonly overrideId: number;
+}
+
+/** What a manual change does to the desired replicas. The rest stays as it is. */
+export interface ReplicaRequest {
+  readonly voters?: number;
+  readonly addLearnerOn?: number;
+  readonly removeLearnerOn?: number;
+}
+
+export interface OverrideChange extends KeyspaceSpan, ReplicaRequest {}
+
+/**
+ * Below rangePolicyVersion, a manual change belongs to one shard, and always fixes its number of voters. The
+ * activation of that version converts all targets to overrides.
+ */
+export interface ShardTarget extends DesiredReplicas {
+  readonly shardId: number;
 }
 
 /**
@@ -100,6 +144,8 @@ export interface MetaRecord {
   readonly restoredAtMs?: number;
   readonly nextStoreId: number;
   readonly nextKeyspaceId: number;
+  /** Absent before the first replica override. */
+  readonly nextOverrideId?: number;
   /** Version of the last change of the metadata table. */
   readonly metadataVersion: number;
   /** Greater than the id of every placement member that has ever existed. */

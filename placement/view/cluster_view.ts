@@ -10,6 +10,8 @@ import {
   reconnectGraceMs,
 } from '../limits.js';
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
+import { ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_policy.js';
+import { findShardPolicy, findSpanPolicy, type ShardPolicy } from '../planning/rules/shard_policy.js';
 import { ShardCensus } from './shard_census.js';
 import { SlowStores } from './slow_stores.js';
 import { NewKeyspaces } from './new_keyspaces.js';
@@ -18,7 +20,7 @@ import { WallClocks } from './wall_clocks.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { IdMap } from '../state/id_map.js';
 import { readSlowMarks } from '../state/slow_marks.js';
-import type { KeyspaceRecord, ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
+import type { ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { StoreUsage, type Usage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
@@ -73,6 +75,9 @@ export const storeStates: Readonly<Record<StoredStoreState, StoreState>> = {
 /** How many reports a store may miss before no new changes are started on it. */
 const missedReportsMax = 2;
 
+/** The policy of a shard whose keyspace has been removed. */
+const noPolicy = new ResolvedPolicy(plainRules(0));
+
 interface QuarantinedReplica {
   readonly storeId: number;
   readonly shardId: number;
@@ -109,8 +114,8 @@ export class ClusterView {
   readonly #clocks = new WallClocks();
   readonly #disks = new DiskPressure();
   readonly #flapping = new FlappingStores();
-  /** Temporary rules for a dry run, by keyspace. */
-  readonly #dryRunRules = new Map<number, PlacementRules>();
+  /** The policy that a dry run tries out. */
+  #dryRun: { readonly keyspaceId: number; readonly policy: ResolvedPolicy } | null = null;
   readonly #heldLoads = new Map<number, HeldLoad>();
   /** When a store or a shard last reported for the first time, or null once the first reports are in. */
   #firstReportAtMs: number | null;
@@ -362,27 +367,37 @@ export class ClusterView {
     return work >= hotShardShare * this.#use.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
   }
 
+  /** What the administrator wants for the shard. Every decision about its replicas starts here. */
+  policyOf(shard: ShardRecord): ShardPolicy {
+    return findShardPolicy(this.state, this.keyspacePolicy(shard.keyspaceId), shard);
+  }
+
   /** The rules for the shard's replicas. */
   effectiveRules(shard: ShardRecord): PlacementRules {
-    const voters = this.state.targets.get(shard.shardId)?.voters;
-    const keyspace = this.state.keyspaces.get(shard.keyspaceId);
-    if (keyspace === undefined) return plainRules(this.state.targetVoters(shard));
-    const rules = this.keyspaceRules(keyspace);
-    return voters === undefined ? rules : { ...rules, voters };
+    return this.policyOf(shard).rules;
   }
 
-  /** The rules for the keyspace's shards, without per-shard overrides. */
-  keyspaceRules({ keyspaceId, rules, replicaCount }: KeyspaceRecord): PlacementRules {
-    return this.#dryRunRules.get(keyspaceId) ?? rules ?? plainRules(replicaCount);
+  /** The policy of a keyspace, without its overrides. */
+  keyspacePolicy(keyspaceId: number): ResolvedPolicy {
+    if (this.#dryRun?.keyspaceId === keyspaceId) return this.#dryRun.policy;
+    const keyspace = this.state.keyspaces.get(keyspaceId);
+    return keyspace === undefined ? noPolicy : resolvePolicy(keyspace);
   }
 
-  /** Runs `use` as if the keyspace had these rules. */
-  withRules<T>(keyspaceId: number, rules: PlacementRules, use: () => T): T {
-    this.#dryRunRules.set(keyspaceId, rules);
+  /** Whether a merge of two neighbours would cross a boundary of a range or an override. */
+  areSeparated(one: ShardRecord, other: ShardRecord): boolean {
+    const [left, right] = one.startKey.compare(other.startKey) < 0 ? [one, other] : [other, one];
+    const span = { start: left.startKey.toString('hex'), end: right.endKey.toString('hex') };
+    return findSpanPolicy(this.state, this.keyspacePolicy(one.keyspaceId), one.keyspaceId, span).boundary !== undefined;
+  }
+
+  /** Runs `use` as if the keyspace had this policy. */
+  withPolicy<T>(keyspaceId: number, policy: ResolvedPolicy, use: () => T): T {
+    this.#dryRun = { keyspaceId, policy };
     try {
       return use();
     } finally {
-      this.#dryRunRules.delete(keyspaceId);
+      this.#dryRun = null;
     }
   }
 

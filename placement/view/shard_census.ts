@@ -1,10 +1,12 @@
-import { must } from '../../src/base/assert.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import type { ReplicaProgress, ShardReport } from '../../src/gen/skerry/v1/placement.js';
 import { workPerTurnMax } from '../limits.js';
 import { advance, type Steps } from '../paced_work.js';
 import { labelsText, type PlacementRules } from '../planning/rules/placement_rules.js';
+import type { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
+import { findUnmetRule, type ShardPolicy } from '../planning/rules/shard_policy.js';
+import type { HexSpan } from '../state/hex_spans.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { IdMap } from '../state/id_map.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -23,7 +25,8 @@ interface CountedView {
   findLeader(shardId: number): ShardLeader | undefined;
   isConnected(storeId: number): boolean;
   isQuarantined(replicaId: number): boolean;
-  keyspaceRules(keyspace: KeyspaceRecord): PlacementRules;
+  keyspacePolicy(keyspaceId: number): ResolvedPolicy;
+  policyOf(shard: ShardRecord): ShardPolicy;
 }
 
 export interface UnhealthyShards {
@@ -43,12 +46,22 @@ export class KeyspaceTotals {
   readonly mirrors = new Map<MirrorRole, Set<number>>();
   /** The label over which the stores allow a safe spread, or null. */
   spreadLabel: string | null = null;
-  /** The shards that would lose their quorum with one value of that label. */
+  /** The shards that would lose their quorum with one value of that label, or of their range's label. */
   readonly exposed = new Set<number>();
-  /** The number of voters with which its shards are compared. */
-  voters = 0;
+  /**
+   * The shards that do not meet their policy, by toRangeId(). Only shards with an override and keyspaces with
+   * ranges are examined.
+   */
+  readonly unmet = new Map<string, Set<number>>();
+  /** The number of shards to which an override gives fewer voters than the policy does. */
+  lowered = 0;
   /** Grows whenever a shard is counted. */
   changes = 0;
+}
+
+/** Identifies a range across changes of its policy. The keys outside all ranges have the empty id. */
+export function toRangeId(range: HexSpan | undefined): string {
+  return range === undefined ? '' : `${range.start}-${range.end}`;
 }
 
 /** What one shard has added to the totals. */
@@ -59,6 +72,9 @@ interface Entry {
   readonly isWithoutLeader: boolean;
   readonly isUnderReplicated: boolean;
   readonly isExposed: boolean;
+  readonly isLowered: boolean;
+  /** The id of its range, if it does not meet its policy. */
+  readonly unmetIn: string | null;
   readonly machines: readonly string[];
 }
 
@@ -86,6 +102,7 @@ export class ShardCensus {
   readonly #records = new Map<number, KeyspaceRecord>();
   /** The results of findSpreadLabel() for the current stores, by the rules that it reads. */
   readonly #spreadLabels = new Map<string, string | null>();
+  #spreadLabelsByRules = new WeakMap<PlacementRules, string | null>();
   /** The recounts that have not ended, by subject. */
   readonly #recounts = new Map<string, Steps>();
   #reported = 0;
@@ -130,6 +147,11 @@ export class ShardCensus {
     const entry = this.#examine(shard);
     this.#entries.set(shardId, entry);
     this.#add(shardId, entry, 1);
+  }
+
+  /** Counts all shards of a keyspace again, in slices. */
+  rulesChanged(keyspaceId: number): void {
+    this.#restart(`keyspace ${keyspaceId}`, this.#countKeyspace(keyspaceId));
   }
 
   /** Notices changes of stores and keyspaces, and recounts one slice. That suffices in a small cluster. */
@@ -181,29 +203,40 @@ export class ShardCensus {
 
   #noticeKeyspaces(hasNewStores: boolean): void {
     const { keyspaces } = this.#view.state;
-    if (hasNewStores) this.#spreadLabels.clear();
+    if (hasNewStores) {
+      this.#spreadLabels.clear();
+      this.#spreadLabelsByRules = new WeakMap();
+    }
     for (const [keyspaceId, totals] of this.#keyspaces) {
       const record = keyspaces.get(keyspaceId);
       if (record === undefined) {
         this.#keyspaces.delete(keyspaceId);
         this.#records.delete(keyspaceId);
       } else if ((hasNewStores || record !== this.#records.get(keyspaceId)) && this.#adopt(record, totals)) {
-        this.#restart(`keyspace ${keyspaceId}`, this.#countKeyspace(keyspaceId));
+        this.rulesChanged(keyspaceId);
       }
     }
   }
 
   /** Takes the rules of a keyspace. Returns true if its shards must be counted again. */
   #adopt(record: KeyspaceRecord, totals: KeyspaceTotals): boolean {
-    const rules = this.#view.keyspaceRules(record);
-    const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
-    if (!this.#spreadLabels.has(name)) this.#spreadLabels.set(name, findSpreadLabel(this.#view.state, rules));
-    const spreadLabel = this.#spreadLabels.get(name) ?? null;
-    const hasChanged = spreadLabel !== totals.spreadLabel || record.replicaCount !== totals.voters;
+    const before = this.#records.get(record.keyspaceId);
+    const spreadLabel = this.#findSpreadLabel(this.#view.keyspacePolicy(record.keyspaceId).base);
+    const hasRanges = (record.ranges ?? before?.ranges) !== undefined;
+    const hasChanged = hasRanges || spreadLabel !== totals.spreadLabel || record.replicaCount !== before?.replicaCount;
     totals.spreadLabel = spreadLabel;
-    totals.voters = record.replicaCount;
     this.#records.set(record.keyspaceId, record);
     return hasChanged;
+  }
+
+  #findSpreadLabel(rules: PlacementRules): string | null {
+    let label = this.#spreadLabelsByRules.get(rules);
+    if (label !== undefined) return label;
+    const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
+    if (!this.#spreadLabels.has(name)) this.#spreadLabels.set(name, findSpreadLabel(this.#view.state, rules));
+    label = this.#spreadLabels.get(name) ?? null;
+    this.#spreadLabelsByRules.set(rules, label);
+    return label;
   }
 
   /** The recount moves to the end, where a recount() in progress still reaches it. */
@@ -248,13 +281,23 @@ export class ShardCensus {
       const isDown = status?.progress.find((one) => one.replicaId === replicaId)?.down === true;
       if (store?.isConnected === true && !isDown && !view.isQuarantined(replicaId)) healthy++;
     }
+    const policy = view.policyOf(shard);
+    const { rules, range, override, boundary } = policy;
+    const hasRanges = view.keyspacePolicy(shard.keyspaceId).ranges !== undefined;
+    const isUnmet =
+      (hasRanges || override !== undefined) && findUnmetRule(view.state, shard, policy, leaderStoreId) !== null;
+    const spreadLabel = range === undefined ? totals.spreadLabel : this.#findSpreadLabel(rules);
+    // Before its split, a shard may have fewer voters than its first keys need without having lost any.
+    const required = boundary === undefined ? rules.voters : Math.min(rules.voters, voters.length);
     return {
       totals,
       status,
       leaderStoreId,
       isWithoutLeader: this.#stores.get(leaderStoreId)?.isConnected !== true,
-      isUnderReplicated: healthy < (view.state.targets.get(shardId)?.voters ?? totals.voters),
-      isExposed: totals.spreadLabel !== null && dependsOnOneZone(voters, totals.spreadLabel),
+      isUnderReplicated: healthy < required,
+      isExposed: spreadLabel !== null && dependsOnOneZone(voters, spreadLabel),
+      isLowered: view.state.usesOverrides && rules.voters < policy.policyVoters,
+      unmetIn: isUnmet ? toRangeId(range) : null,
       machines: findDependentMachines(shard, this.#machineOf),
     };
   }
@@ -276,6 +319,8 @@ export class ShardCensus {
     if (entry.isWithoutLeader) this.#unhealthy.withoutLeader += by;
     if (entry.isUnderReplicated) this.#unhealthy.underReplicated += by;
     if (entry.isExposed) mark(totals.exposed, shardId, by);
+    if (entry.isLowered) totals.lowered += by;
+    if (entry.unmetIn !== null) markIn(totals.unmet, entry.unmetIn, shardId, by);
     if (leaderStoreId !== 0) addCount(totals.leaders, leaderStoreId, by);
     for (const machine of entry.machines) addCount(this.#machines, machine, by);
     if (status === undefined) return;
@@ -283,10 +328,7 @@ export class ShardCensus {
     totals.bytes += by * status.approximateBytes;
     totals.keys += by * status.approximateKeys;
     if (status.sizeKnown) totals.measured += by;
-    if (status.mirror === undefined) return;
-    const { role } = status.mirror;
-    if (!totals.mirrors.has(role)) totals.mirrors.set(role, new Set());
-    if (mark(must(totals.mirrors.get(role), 'the shards of a role'), shardId, by) === 0) totals.mirrors.delete(role);
+    if (status.mirror !== undefined) markIn(totals.mirrors, status.mirror.role, shardId, by);
   }
 }
 
@@ -298,6 +340,13 @@ function addCount<Key>(counts: Map<Key, number>, key: Key, by: 1 | -1): void {
   const count = (counts.get(key) ?? 0) + by;
   if (count === 0) counts.delete(key);
   else counts.set(key, count);
+}
+
+/** Adds a shard to a group or removes it. An empty group is not kept. */
+function markIn<Key>(groups: Map<Key, Set<number>>, key: Key, shardId: number, by: 1 | -1): void {
+  const shardIds = groups.get(key) ?? new Set();
+  if (mark(shardIds, shardId, by) === 0) groups.delete(key);
+  else groups.set(key, shardIds);
 }
 
 /** Adds or removes a shard, and returns the new size of the set. */

@@ -36,10 +36,11 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
     'cluster-read':
       'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores ' +
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests ' +
-      'GetSettings ListEvents PlanDrain',
+      'GetSettings ListEvents PlanDrain ListReplicaOverrides',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
-      'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits ReleaseShard SetSettings',
+      'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits ReleaseShard SetSettings ' +
+      'RemoveReplicaOverrides',
     keyspace: 'GetKeyspacePolicy GetKeyspaceLimits',
     keyspaceAdmin: 'CreateKeyspace DropKeyspace SetKeyspacePolicy',
   },

@@ -2,7 +2,12 @@ import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
 import { profileMsMax } from '../base/limits.js';
 import { errorMessage } from '../base/thrown.js';
-import { findVersionLack, initialClusterVersion, leaderPolicyVersion } from '../model/cluster_version.js';
+import {
+  findVersionLack,
+  initialClusterVersion,
+  leaderPolicyVersion,
+  rangePolicyVersion,
+} from '../model/cluster_version.js';
 import { hasRefinedRules, refinedRulesName } from '../model/placement_policy.js';
 import type { RpcMethod } from '../net/rpc/channel.js';
 import {
@@ -19,8 +24,8 @@ import {
   type ListSlowRequestsRequest,
   type ListSlowRequestsResponse,
   type Operator,
-  type PlacementPolicy,
   type RepairTimeResponse,
+  type ReplicaOverride,
   type Schedule,
   type ShardStatus,
   type VerifyShardResponse,
@@ -49,6 +54,8 @@ import {
   type PlacementConnection,
 } from './core/connections/cluster_options.js';
 import type { CallLimits, TypedReply } from './core/connections/placement_members.js';
+import { decodeRanges, encodeRanges, type KeyspacePolicy } from './keyspace_policy.js';
+import { rangePolicyName } from '../model/range_policy.js';
 
 export interface AdminOptions extends ClusterOptions {
   /** The timeout of a call that waits for a change to complete (`wait: true`). Default: 10 minutes. */
@@ -69,7 +76,11 @@ export interface CreateKeyspaceOptions {
   readonly shards?: number | undefined;
   readonly replicas?: number | undefined;
   /** The placement policy for the keyspace's replicas. Use it instead of `replicas`. */
-  readonly policy?: PlacementPolicy | undefined;
+  readonly policy?: KeyspacePolicy | undefined;
+  /**
+   * The overrides of another keyspace, as a restore passes them on. Only their bounds and voters are used.
+   */
+  readonly overrides?: readonly ReplicaOverride[] | undefined;
   /** If true, the call resolves only when every shard has a leader. */
   readonly wait?: boolean | undefined;
 }
@@ -89,6 +100,15 @@ export interface DrainOptions {
   readonly leadersOnly?: boolean | undefined;
 }
 
+/** Exactly one field must be set. */
+export interface OverrideSelection {
+  readonly overrideId?: number | undefined;
+  /** Selects the keys of this shard. An override remains for its other keys. */
+  readonly shardId?: number | undefined;
+  readonly all?: boolean | undefined;
+}
+
+const overrideSelectionNames: ReadonlySet<string> = new Set(['overrideId', 'shardId', 'all']);
 const drainOptionNames: ReadonlySet<string> = new Set(['cancel', 'leadersOnly']);
 const replicaChangeNames: ReadonlySet<string> = new Set(['shardId', 'addStoreId', 'removeStoreId', 'learner']);
 const eventFilterNames: ReadonlySet<string> = new Set(['sinceMs', 'kind', 'storeId', 'shardId', 'limit']);
@@ -172,7 +192,7 @@ export class AdminClient {
   /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
   async createKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<Keyspace> {
     const request = toCreateRequest(name, options);
-    await this.#checkPolicyVersion(request.policy);
+    await this.#checkPolicyVersion(options.policy, options.overrides);
     const { splitKeys } = request;
     const isRange = request.partitioning === Partitioning.RANGE;
     const { deadlineMs } = this.#limits(false, request.wait);
@@ -184,7 +204,9 @@ export class AdminClient {
         return must(reply.keyspace, 'a keyspace in the reply');
       },
     };
-    const shape = { ...request, shards: isRange ? splitKeys.length + 1 : request.shards };
+    // The boundaries of ranges add shards.
+    const rangeShards = (request.ranges?.ranges.length ?? 0) > 0 ? 0 : splitKeys.length + 1;
+    const shape = { ...request, shards: isRange ? rangeShards : request.shards };
     return createKeyspace(calls, shape, this.#connection.runtime, deadlineMs);
   }
 
@@ -193,6 +215,7 @@ export class AdminClient {
    * @throws SkerryError the same errors as createKeyspace()
    */
   async planKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<string[]> {
+    await this.#checkPolicyVersion(options.policy, options.overrides);
     return (await this.#read(AdminService.createKeyspace, { ...toCreateRequest(name, options), plan: true })).changes;
   }
 
@@ -403,23 +426,58 @@ export class AdminClient {
     return (await this.#read(AdminService.whyStore, { storeId })).decisions;
   }
 
-  /** Sets a keyspace's policy and returns the resulting changes. With `plan`, this is a dry run. */
-  async setKeyspacePolicy(keyspace: string, policy: PlacementPolicy, plan = false): Promise<string[]> {
+  /**
+   * Sets a keyspace's policy and returns the resulting changes. With `plan`, this is a dry run. A policy
+   * without the field `ranges` keeps the existing ranges, and `ranges: []` removes them.
+   */
+  async setKeyspacePolicy(keyspace: string, policy: KeyspacePolicy, plan = false): Promise<string[]> {
+    const ranges = encodeRanges((policy as KeyspacePolicy | undefined)?.ranges);
     await this.#checkPolicyVersion(policy);
-    return (await this.#change(AdminService.setKeyspacePolicy, { keyspace, policy, plan })).changes;
+    return (await this.#change(AdminService.setKeyspacePolicy, { keyspace, policy, plan, ranges })).changes;
   }
 
   /** An earlier placement service would accept the policy without the rules that it does not know. */
-  async #checkPolicyVersion(policy: PlacementPolicy | undefined): Promise<void> {
-    if (policy === undefined || !hasRefinedRules(policy)) return;
+  async #checkPolicyVersion(policy: KeyspacePolicy | undefined, overrides: readonly unknown[] = []): Promise<void> {
+    if ((policy?.ranges?.length ?? 0) > 0) await this.#requireVersion(rangePolicyVersion, rangePolicyName);
+    else if (overrides.length > 0) await this.#requireVersion(rangePolicyVersion, 'a keyspace with overrides');
+    else if (policy !== undefined && hasRefinedRules(policy))
+      await this.#requireVersion(leaderPolicyVersion, refinedRulesName);
+  }
+
+  async #requireVersion(version: number, feature: string): Promise<void> {
     const { clusterVersion = initialClusterVersion } = await this.#read(PlacementService.getClusterInfo, {});
-    const message = findVersionLack(clusterVersion, leaderPolicyVersion, refinedRulesName);
+    const message = findVersionLack(clusterVersion, version, feature);
     if (message !== null)
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'VERSION_TOO_LOW' } });
   }
 
-  async getKeyspacePolicy(keyspace: string): Promise<PlacementPolicy> {
-    return must((await this.#read(AdminService.getKeyspacePolicy, { keyspace })).policy, 'a policy in the reply');
+  /** Returns a keyspace's policy. It has the field `ranges` only if there are any. */
+  async getKeyspacePolicy(keyspace: string): Promise<KeyspacePolicy> {
+    const { policy, ranges } = await this.#read(AdminService.getKeyspacePolicy, { keyspace });
+    return { ...must(policy, 'a policy in the reply'), ...(ranges && { ranges: decodeRanges(ranges) }) };
+  }
+
+  /**
+   * Lists the ranges of keys whose replicas were added or removed manually, in key order.
+   * @throws SkerryError FAILED_PRECONDITION VERSION_TOO_LOW below cluster version 10
+   */
+  async listReplicaOverrides(keyspace: string): Promise<ReplicaOverride[]> {
+    await this.#requireVersion(rangePolicyVersion, 'listing overrides');
+    return (await this.#read(AdminService.listReplicaOverrides, { keyspace })).overrides;
+  }
+
+  /**
+   * Returns keys to the keyspace's policy. Resolves with the number of overrides that were removed or
+   * narrowed.
+   * @throws SkerryError FAILED_PRECONDITION OVERRIDE_NOT_FOUND, or VERSION_TOO_LOW below cluster version 10
+   */
+  async removeReplicaOverrides(keyspace: string, selection: OverrideSelection): Promise<number> {
+    checkOptionNames(selection, overrideSelectionNames);
+    const { overrideId = 0, shardId = 0, all = false } = selection;
+    validateWholeNumber(overrideId, 'overrideId', 0, Number.MAX_SAFE_INTEGER);
+    validateWholeNumber(shardId, 'shardId', 0, Number.MAX_SAFE_INTEGER);
+    await this.#requireVersion(rangePolicyVersion, 'removing an override');
+    return (await this.#change(AdminService.removeReplicaOverrides, { keyspace, overrideId, shardId, all })).removed;
   }
 
   /**
@@ -579,6 +637,8 @@ function toCreateRequest(name: string, options: CreateKeyspaceOptions) {
     replicaCount: options.replicas ?? options.policy?.voters ?? 0,
     wait: options.wait ?? false,
     policy: options.policy,
+    ranges: encodeRanges(options.policy?.ranges),
+    overrides: options.overrides && { overrides: [...options.overrides] },
     plan: false,
   };
 }

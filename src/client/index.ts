@@ -59,7 +59,9 @@ export {
   type CreateKeyspaceOptions,
   type DrainOptions,
   type KeyspaceLimitsOptions,
+  type OverrideSelection,
 } from './admin_client.js';
+export type { KeyspacePolicy, PolicyRange } from './keyspace_policy.js';
 export type {
   BatchWriteOptions,
   ConsistencyName,

@@ -13,8 +13,8 @@
  *   7  the lineage of a standby, and the address of its peer
  *   8  placement drops a large keyspace with several commands
  *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
- *  10  policies for ranges of keys; stores delete the tombstones of replicas; old evictions of
- *      sessions count as expiries
+ *  10  policies and replica overrides for ranges of keys; stores delete the tombstones of replicas; old
+ *      evictions of sessions count as expiries
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -95,6 +95,9 @@ export const tombstoneDeletionVersion = 10;
 
 /** The first version in which an old eviction of a session no longer affects recent retries. */
 export const evictionAgingVersion = 10;
+
+/** The first version with policies for ranges, and with replica overrides instead of shard targets. */
+export const rangePolicyVersion = 10;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -219,6 +219,17 @@ export interface KeyspaceDetail {
   readonly keyspace: KeyspaceSummary;
   /** Oldest first. */
   readonly samples: readonly Readonly<Record<'atS' | 'readsPerS' | 'writesPerS' | 'bytes', number>>[];
+  /** Empty unless the keyspace has ranges or overrides. */
+  readonly policy: readonly PolicyRow[];
+  readonly policyLeftOut: number;
+}
+
+/** A range of a policy, or an override. The shards of an override count for the range that they are in. */
+export interface PolicyRow {
+  readonly keys: string;
+  readonly rules: string;
+  readonly state: 'met' | 'pending' | 'blocked' | 'manual';
+  readonly detail: string;
 }
 
 /** An empty keyspace or an id of 0 selects all. */

@@ -37,7 +37,7 @@ export class ProcessCluster extends Cluster {
     const cluster = await startLocalCluster({ stores, storeFlags: ['--raft-segment-bytes', String(logSegmentBytes)] });
     try {
       const admin = await AdminClient.connect(cluster.connection);
-      const replicas = Math.min(stores, 3);
+      const replicas = keyspace?.policy?.voters ?? Math.min(stores, 3);
       await admin.createKeyspace('default', { replicas, ...keyspace, wait: true }).finally(() => admin.close());
       return new ProcessCluster(cluster);
     } catch (error) {

@@ -67,7 +67,7 @@ export class TestCluster extends Cluster {
     validatePositiveInteger(seed, 'seed', seedMax);
     const clock = new LiveClock();
     const cluster = new TestCluster(clock, seed, stores);
-    await cluster.#begin({ replicas: Math.min(stores, 3), ...keyspace });
+    await cluster.#begin({ replicas: keyspace?.policy?.voters ?? Math.min(stores, 3), ...keyspace });
     // follow() skips ahead to the real time. Stores distrust a jump of the clock, but accept a suspension.
     await cluster.#whileSuspended(() => clock.follow());
     return cluster;

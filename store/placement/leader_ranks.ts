@@ -1,4 +1,6 @@
-import { LeaderRankings } from '../../src/gen/skerry/v1/placement.js';
+import { countLeading } from '../../src/base/binary_search.js';
+import { decodeRankedSpans, type RankedSpans } from '../../src/model/ranked_spans.js';
+import { type LeaderRanking, LeaderRankings } from '../../src/gen/skerry/v1/placement.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 
@@ -17,16 +19,24 @@ interface Ranks {
 export class LeaderRanks {
   readonly #engine: Engine;
   readonly #byKeyspace = new Map<number, Ranks>();
+  readonly #byRange = new Map<number, RankedSpans & { readonly ranks: readonly Ranks[] }>();
   #row: Buffer = Buffer.alloc(0);
 
   constructor(engine: Engine) {
     this.#engine = engine;
   }
 
-  /** See StateMachineHooks.leaderRank(). */
-  rank(keyspaceId: number, storeId: number): number {
-    const ranks = this.#byKeyspace.get(keyspaceId);
+  /** See StateMachineHooks.leaderRank(). A shard has the ranking of its first key. */
+  rank(keyspaceId: number, storeId: number, startKey: Uint8Array): number {
+    const ranks = this.#findRanks(keyspaceId, startKey);
     return ranks === undefined ? 0 : (ranks.byStore.get(storeId) ?? ranks.other);
+  }
+
+  #findRanks(keyspaceId: number, startKey: Uint8Array): Ranks | undefined {
+    const spans = this.#byRange.get(keyspaceId);
+    if (spans === undefined) return this.#byKeyspace.get(keyspaceId);
+    const key = Buffer.from(startKey).toString('hex');
+    return spans.ranks[spans.rankings[countLeading(spans.startKeys, (start) => start <= key) - 1] ?? 0];
   }
 
   async load(): Promise<void> {
@@ -47,10 +57,21 @@ export class LeaderRanks {
   #adopt(row: Buffer): void {
     this.#row = row;
     this.#byKeyspace.clear();
-    for (const { keyspaceIds, preferred, neverStoreIds } of LeaderRankings.decode(row).rankings) {
-      const byStore = new Map(preferred.flatMap(({ storeIds }, rank) => storeIds.map((id) => [id, rank] as const)));
-      for (const storeId of neverStoreIds) byStore.set(storeId, Infinity);
-      for (const keyspaceId of keyspaceIds) this.#byKeyspace.set(keyspaceId, { byStore, other: preferred.length });
+    this.#byRange.clear();
+    const { rankings, ranges } = LeaderRankings.decode(row);
+    for (const ranking of rankings) {
+      const ranks = toRanks(ranking);
+      for (const keyspaceId of ranking.keyspaceIds) this.#byKeyspace.set(keyspaceId, ranks);
+    }
+    for (const range of ranges) {
+      const spans = decodeRankedSpans(Buffer.from(range.spans));
+      this.#byRange.set(range.keyspaceId, { ...spans, ranks: range.rankings.map(toRanks) });
     }
   }
+}
+
+function toRanks({ preferred, neverStoreIds }: LeaderRanking): Ranks {
+  const byStore = new Map(preferred.flatMap(({ storeIds }, rank) => storeIds.map((id) => [id, rank] as const)));
+  for (const storeId of neverStoreIds) byStore.set(storeId, Infinity);
+  return { byStore, other: preferred.length };
 }

@@ -22,7 +22,7 @@ export interface ShardHost<Machine> extends SnapshotHost {
   readonly merges: MergeHost<Machine>;
   readonly repairs: RepairHost<Machine>;
   readonly time: TimeSource;
-  readonly leaderRanks: { rank(keyspaceId: number, storeId: number): number };
+  readonly leaderRanks: { rank(keyspaceId: number, storeId: number, startKey: Uint8Array): number };
   /** The shard has a new descriptor, and perhaps a new range. */
   descriptorChanged(replica: Machine): void;
   leaderChanged(replica: Machine, leaderId: number): void;

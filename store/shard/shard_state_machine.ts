@@ -306,7 +306,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   }
 
   leaderRank(replicaId: number): number {
-    return this.#host.leaderRanks.rank(this.#current.keyspaceId, this.findHost(replicaId));
+    return this.#host.leaderRanks.rank(this.#current.keyspaceId, this.findHost(replicaId), this.#current.startKey);
   }
 
   openSnapshot(): Promise<StateSnapshot> {

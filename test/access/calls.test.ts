@@ -73,6 +73,8 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.GetKeyspaceLimits': 'U++D+D++',
   'Admin.PlanReplicaChange': 'UDDDD+++',
   'Admin.ReleaseShard': 'UDDDD+++',
+  'Admin.ListReplicaOverrides': 'UDDDD+++',
+  'Admin.RemoveReplicaOverrides': 'UDDDD+++',
   'Admin.PlanDrain': 'UDDDD+++',
   'Admin.GetSettings': 'UDDDD+++',
   'Admin.SetSettings': 'UDDDD+++',

@@ -8,6 +8,8 @@ import { decodeCommand, encodeCommand } from '../../placement/state/command_code
 import type { CommandOutcome, PlacementCommand } from '../../placement/state/commands.js';
 import { ShardRanges } from '../../placement/state/shard_ranges.js';
 import { changedRows, restoreRow } from '../../placement/state/rows.js';
+import { resolvePolicy } from '../../placement/planning/rules/resolved_policy.js';
+import { findShardPolicy } from '../../placement/planning/rules/shard_policy.js';
 
 type Registration = Extract<PlacementCommand, { kind: 'registerStore' }>;
 
@@ -239,12 +241,13 @@ t.test('lookups by key and by range find exactly the matching shards', async (t)
 
 t.test('a shard target overrides the keyspace until it is cleared', async (t) => {
   const state = populated();
-  const shard = changed(state, 1, {}) as Parameters<ClusterState['targetVoters']>[0];
-  t.equal(state.targetVoters(shard), 2);
+  const countVoters = (): number =>
+    findShardPolicy(state, resolvePolicy(state.keyspaces.find(1)), state.shards.find(1)).rules.voters;
+  t.equal(countVoters(), 2);
   ok(state.apply(targeted(1, 4, [2])));
-  t.equal(state.targetVoters(shard), 4);
+  t.equal(countVoters(), 4);
   ok(state.apply(targeted(1, 0, [])));
-  t.equal(state.targetVoters(shard), 2);
+  t.equal(countVoters(), 2);
   t.equal(rejection(state.apply(targeted(99, 1, []))), 'shardNotFound');
 });
 

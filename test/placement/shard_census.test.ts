@@ -143,7 +143,7 @@ function countAll(view: ClusterView): object {
   const keyspaces = keyspaceIds.map((keyspaceId) => {
     const shards = all.filter((shard) => shard.keyspaceId === keyspaceId);
     const statuses = shards.flatMap(({ shardId }) => view.status(shardId) ?? []);
-    const label = findSpreadLabel(state, view.keyspaceRules(state.keyspaces.find(keyspaceId)));
+    const label = findSpreadLabel(state, view.keyspacePolicy(keyspaceId).base);
     const exposed = shards.filter((shard) => label !== null && dependsOnOneZone(voterStores(view, shard), label));
     return {
       bytes: statuses.reduce((sum, status) => sum + status.approximateBytes, 0),
@@ -157,7 +157,7 @@ function countAll(view: ClusterView): object {
   const learners = all.flatMap(({ replicas }) => replicas.filter(({ role }) => role === ReplicaRole.LEARNER));
   return {
     withoutLeader: all.filter(({ shardId }) => view.findLiveLeader(shardId) === undefined).length,
-    underReplicated: all.filter((shard) => healthyVoters(shard) < state.targetVoters(shard)).length,
+    underReplicated: all.filter((shard) => healthyVoters(shard) < view.effectiveRules(shard).voters).length,
     reported: all.filter(({ shardId }) => view.status(shardId) !== undefined).length,
     dependents: tally(dependents),
     keyspaces,

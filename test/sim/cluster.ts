@@ -14,6 +14,7 @@ import { PlacementMachine } from '../../src/testing/machines/placement_machine.j
 import { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { keyspaceName } from './workload.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
+import { toShardRecord } from '../../placement/state/state_records.js';
 
 /** All machines of a simulated cluster, with checks of the cluster's overall state. */
 export class SimCluster extends MachineCluster {
@@ -222,7 +223,8 @@ export class SimCluster extends MachineCluster {
   #shardProblem(shard: Shard): string | null {
     if (shard.merge?.into !== undefined) return 'a merge is under way';
     // Manually moving a leftover learner makes it an intended learner.
-    const wanted = this.placementLeader()?.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];
+    const policy = this.placementLeader()?.leading?.view.policyOf(must(toShardRecord(shard), 'an epoch'));
+    const wanted = policy?.override?.learnerStoreIds ?? [];
     const isWanted = (r: Replica): boolean => r.role === ReplicaRole.LEARNER && wanted.includes(r.storeId);
     if (shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && !isWanted(r))) return 'a change is under way';
     const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);

@@ -6,13 +6,15 @@ import { checkLabels, checkLeaderLocation } from './label_checker.js';
 import { checkLearnerRules, checkLearners } from './learner_checker.js';
 import { checkMerge } from './merge_checker.js';
 import { checkReplicas } from './replica_checker.js';
-import { checkSplit } from './split_checker.js';
+import { checkBoundary, checkSplit } from './split_checker.js';
+
+type NamedChecker = readonly [name: string, check: Checker];
 
 /**
  * The checkers in order of priority. Learners are checked before voters, because an orphaned learner may
  * become the missing voter. Optimizations come last.
  */
-export const checkers: readonly (readonly [name: string, check: Checker])[] = [
+const checkers: readonly NamedChecker[] = [
   ['joint', checkJoint],
   ['contradiction', checkContradiction],
   ['learners', checkLearners],
@@ -24,13 +26,29 @@ export const checkers: readonly (readonly [name: string, check: Checker])[] = [
   ['merge', checkMerge],
 ];
 
+/**
+ * A shard that contains a boundary is split first, because no rules apply to all of its keys. While the split
+ * must wait, only a lost or draining replica is replaced, by the rules of the shard's first keys.
+ */
+export function selectCheckers({ view }: PlanningContext, shard: ShardRecord): readonly NamedChecker[] {
+  const { boundary } = view.policyOf(shard);
+  if (boundary === undefined) return checkers;
+  const needsRepair = shard.replicas.some(
+    ({ storeId, replicaId }) =>
+      view.isDown(storeId) || view.isQuarantined(replicaId) || view.state.stores.get(storeId)?.state === 'draining',
+  );
+  const named = (...names: string[]): NamedChecker[] => checkers.filter(([name]) => names.includes(name));
+  const split: NamedChecker = ['split', (context) => checkBoundary(context, shard, boundary)];
+  return [...named('joint', 'contradiction'), split, ...(needsRepair ? named('learners', 'replicas') : [])];
+}
+
 /** Checks one shard. A shard without a leader cannot be repaired: its group must elect one first. */
 export function checkShard(context: PlanningContext, shard: ShardRecord): CheckResult {
   if (context.view.findLiveLeader(shard.shardId) === undefined) return leaderless;
   // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
   let deferred = healthy;
-  for (const [, check] of checkers) {
+  for (const [, check] of selectCheckers(context, shard)) {
     const result = check(context, shard);
     if (result.kind === 'plan') return result;
     if (result.kind === 'blocked') {

@@ -56,9 +56,14 @@ function isHealthy(view: ClusterView, shard: ShardRecord, learner: Replica, with
   return isOnSeparateHost(store, others);
 }
 
-/** Adds the learners that the policy requires. */
+/** Adds the learners that an override or the policy requires. */
 export function checkLearnerRules({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
   const kind = 'add-learner';
+  const storeId = findReturnedStore(view, shard);
+  if (storeId !== undefined) {
+    const steps = [{ kind: 'addLearner', storeId, replicaId: 0 } as const];
+    return repair(shard, kind, `an override requests a learner on store ${storeId}`, steps);
+  }
   const missing = classifyLearners(view, shard).missing[0];
   if (missing === undefined) return healthy;
   const reason = `a learner is missing${missing.on.length === 0 ? '' : ` on a store with ${labelsText(missing.on)}`}`;
@@ -66,6 +71,17 @@ export function checkLearnerRules({ view, loads }: PlanningContext, shard: Shard
   const { store, rejected } = findTarget(view, shard, 0, loads, { for: 'learner', on: missing.on });
   if (store === null) return blocked(kind, reason, { kind: 'noCandidate', rejected });
   return repair(shard, kind, reason, [{ kind: 'addLearner', storeId: store.storeId, replicaId: 0 }]);
+}
+
+/** Finds a store that lost a requested learner while it was down or draining, and can have it again. */
+function findReturnedStore(view: ClusterView, shard: ShardRecord): number | undefined {
+  if (!view.state.usesOverrides || isJointShard(shard)) return undefined;
+  return view.policyOf(shard).override?.learnerStoreIds.find((storeId) => {
+    const store = view.state.stores.get(storeId);
+    if (store === undefined || shard.replicas.some((replica) => replica.storeId === storeId)) return false;
+    const isReady = view.acceptsReplicas(store) && view.canCopyTo(shard.shardId, storeId);
+    return isReady && isOnSeparateHost(store, holders(view, shard, 0));
+  });
 }
 
 /**
@@ -77,13 +93,14 @@ function classifyLearners(
   view: ClusterView,
   shard: ShardRecord,
 ): { wanted: Replica[]; stray: Replica[]; missing: LearnerRule[] } {
-  const named = view.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];
+  const { rules, override } = view.policyOf(shard);
+  const named = override?.learnerStoreIds ?? [];
   const learners = shard.replicas.filter((r) => r.role === ReplicaRole.LEARNER);
   const isRequested = ({ storeId }: Replica): boolean => named.includes(storeId) && mayKeep(view, storeId);
   const requested = learners.filter(isRequested);
   const free = learners.filter((r) => !isRequested(r));
   const missing: LearnerRule[] = [];
-  for (const rule of view.effectiveRules(shard).learners) {
+  for (const rule of rules.learners) {
     for (let i = 0; i < rule.count; i++) {
       const at = free.findIndex((r) => matchesRule(view, r, rule));
       if (at === -1) missing.push(rule);

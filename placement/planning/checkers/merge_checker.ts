@@ -75,7 +75,7 @@ function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
   return count - merging > initial;
 }
 
-/** Whether the shard is healthy, has only voters, has no manual target and is not being merged. */
+/** Whether the shard is healthy, has only voters, has no shard target and is not being merged. */
 function isStable(view: ClusterView, shard: ShardRecord): boolean {
   return (
     view.isHealthy(shard) &&
@@ -97,6 +97,7 @@ function findRejection(
   neighbour: ShardRecord,
 ): NeighbourRejectionKind | null {
   const { view, sizes, operators } = context;
+  if (view.areSeparated(shard, neighbour)) return 'separated';
   const [ours, theirs] = [view.status(shard.shardId), view.status(neighbour.shardId)];
   if (ours === undefined || theirs?.sizeKnown !== true || !isStable(view, neighbour)) return 'unsound';
   const blocker = operators.reshapeBlocker(neighbour.shardId, view.nowMs);

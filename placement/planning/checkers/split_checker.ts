@@ -1,5 +1,6 @@
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
+import { formatKey } from '../../../src/model/text_form/keys.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Step } from '../../operators/step.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
@@ -10,6 +11,7 @@ import type { PlanningContext } from '../planning_context.js';
 import { type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'split-shard';
+export const boundarySplitKind = 'split-at-boundary';
 /** An empty split key makes the store choose a key near the middle. */
 const automaticSplitKey = Buffer.alloc(0);
 /** The number of encoded tokens per slot. A shard of a hash keyspace consists of whole slots. */
@@ -49,10 +51,36 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   return repair(shard, kind, reason, [splitStep(shard, byLoad)]);
 }
 
-export function splitStep({ replicas, epoch }: ShardRecord, byLoad: boolean): Step {
+/**
+ * Splits a shard at a boundary of a range or an override, whatever its size. The split does not wait for a
+ * replica that needs repair, because each part must be repaired by its own rules.
+ */
+export function checkBoundary(context: PlanningContext, shard: ShardRecord, boundary: string): CheckResult {
+  const { view, operators } = context;
+  const { shardId } = shard;
+  const splitKey = Buffer.from(boundary, 'hex');
+  const key = shard.partitioning === Partitioning.HASH ? `0x${boundary}` : formatKey(splitKey);
+  const desired = { kind: boundarySplitKind, reason: `other rules begin at ${key}` };
+  if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
+  const isReady = shard.replicas.every(
+    ({ storeId, replicaId }) =>
+      view.isDown(storeId) ||
+      view.isQuarantined(replicaId) ||
+      (view.isConnected(storeId) && view.isCaughtUp(shardId, replicaId)),
+  );
+  const blocker = operators.retryBlocker(shardId, view.nowMs) ?? (isReady ? null : { kind: 'unhealthy' });
+  if (blocker !== null) return { kind: 'deferred', desired, blocker };
+  return repair(shard, desired.kind, desired.reason, [splitStep(shard, false, splitKey)]);
+}
+
+export function splitStep(
+  { replicas, epoch }: ShardRecord,
+  byLoad: boolean,
+  splitKey: Buffer = automaticSplitKey,
+): Step {
   return {
     kind: 'splitShard',
-    splitKey: automaticSplitKey,
+    splitKey,
     ...(byLoad && { byLoad }),
     newShardId: 0,
     newReplicaIds: replicas.map(() => 0),

@@ -177,7 +177,8 @@ export function locationRejection(
   target: StoreLoad,
 ): RejectionKind | null {
   if (replicaOn(shard, target.store.storeId) !== undefined) return 'holdsReplica';
-  const rules = view.effectiveRules(shard);
+  const { rules, boundary } = view.policyOf(shard);
+  if (boundary !== undefined) return 'unsplit';
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
   if (!isOnSeparateHost(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
   if (!view.canCopyTo(shard.shardId, target.store.storeId)) return 'unreachable';

@@ -84,7 +84,7 @@ class SwapSearch {
   readonly plans: OperatorPlan[] = [];
   readonly #context: PlanningContext;
   readonly #groupsByRules = new Map<string, Groups>();
-  readonly #groupsByKeyspace = new Map<number, Groups>();
+  readonly #groupsByIdentity = new Map<PlacementRules, Groups>();
   readonly #fairScore: number;
 
   constructor(context: PlanningContext) {
@@ -167,7 +167,7 @@ class SwapSearch {
   #isMovable(shard: ShardRecord): boolean {
     const { view } = this.#context;
     const { shardId, keyspaceId } = shard;
-    if (view.state.keyspaces.get(keyspaceId)?.phase !== 'ready' || view.state.targets.get(shardId) !== undefined)
+    if (view.state.keyspaces.get(keyspaceId)?.phase !== 'ready' || view.policyOf(shard).override !== undefined)
       return false;
     if (view.isHot(shardId) || this.plans.some((plan) => plan.shardId === shardId)) return false;
     return moveBlocker(this.#context, shard) === null;
@@ -187,15 +187,14 @@ class SwapSearch {
     return { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };
   }
 
-  #findGroups({ keyspaceId }: ShardRecord): Groups {
-    let groups = this.#groupsByKeyspace.get(keyspaceId);
+  #findGroups(shard: ShardRecord): Groups {
+    const rules = this.#context.view.effectiveRules(shard);
+    let groups = this.#groupsByIdentity.get(rules);
     if (groups !== undefined) return groups;
-    const { view } = this.#context;
-    const rules = view.keyspaceRules(view.state.keyspaces.find(keyspaceId));
     const key = `${rules.voters}/${rules.spread}/${labelsText(rules.votersOn)}`;
     groups = this.#groupsByRules.get(key) ?? this.#divide(rules);
     this.#groupsByRules.set(key, groups);
-    this.#groupsByKeyspace.set(keyspaceId, groups);
+    this.#groupsByIdentity.set(rules, groups);
     return groups;
   }
 

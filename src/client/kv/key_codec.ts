@@ -110,12 +110,12 @@ export class KeyCodec {
   static grantPrefixes(prefix: string | readonly KeyPart[]): Buffer[] {
     const { whole } = KeyCodec;
     const waiters = new KeyCodec(Buffer.of(waiterTag));
-    const entries = whole.#encodePrefix(prefix);
+    const entries = whole.encodePrefix(prefix);
     const prefixes = [
       entries,
-      whole.locks.#encodePrefix(prefix),
-      waiters.at(['{']).#encodePrefix(prefix),
-      KeyCodec.#queues.#encodePrefix(prefix),
+      whole.locks.encodePrefix(prefix),
+      waiters.at(['{']).encodePrefix(prefix),
+      KeyCodec.#queues.encodePrefix(prefix),
     ];
     // A tuple prefix also covers the wait queues of the subspace with that prefix.
     return typeof prefix === 'string' ? prefixes : [...prefixes, retagRoot(entries, waiterTag)];
@@ -185,13 +185,13 @@ export class KeyCodec {
     const last = start !== undefined && this.#root.length === 0 ? { end: Buffer.of(lockTag) } : {};
     return {
       ...rest,
-      prefix: prefix === undefined ? this.#root : this.#encodePrefix(prefix),
+      prefix: prefix === undefined ? this.#root : this.encodePrefix(prefix),
       ...(start === undefined ? {} : { start: this.encode(start) }),
       ...(end === undefined ? last : { end: this.encode(end) }),
     };
   }
 
-  #encodePrefix(prefix: Key): Buffer {
+  encodePrefix(prefix: Key): Buffer {
     if (prefix === '')
       throw invalidArgument('prefix', 'KEY_EMPTY', 'prefix must not be empty: omit it to select all keys');
     if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array)) return copyScratch(this.#write(prefix));

@@ -50,6 +50,12 @@ export function parseKeyPrefix(text: string): Uint8Array {
   return tuple?.isComplete === true ? Uint8Array.from([...tuple.bytes, partSeparator]) : parseKey(text);
 }
 
+/** The inverse of parseKeyPrefix(). */
+export function formatKeyPrefix(prefix: Uint8Array): string {
+  const forms = [formatKey(prefix.subarray(0, -1)), formatKey(prefix)];
+  return forms.find((text) => toHex(parseKeyPrefix(text)) === toHex(prefix)) ?? `raw(${formatBytes(prefix)})`;
+}
+
 export function isTupleText(text: string): boolean {
   return parseTuple(text) !== null;
 }

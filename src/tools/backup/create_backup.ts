@@ -29,6 +29,9 @@ import { pause } from './pause.js';
 import { applyRetention, planRetention, type RetentionJob, type RetentionPolicy } from './retention.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
 import { StoredChunks } from './stored_chunks.js';
+import { encodeRanges } from '../../client/keyspace_policy.js';
+import { saveRanges } from './saved_ranges.js';
+import { hasReason } from '../../client/core/history/history_calls.js';
 
 /**
  * How often a running backup saves its checkpoint, in milliseconds. The checkpoint is a partial manifest. It
@@ -279,12 +282,17 @@ async function readDefinition(
   admin: AdminClient,
   { name, partitioning, replicaCount, limits }: Keyspace,
 ): Promise<SavedKeyspace> {
-  const policy = PlacementPolicy.encode(await admin.getKeyspacePolicy(name)).finish();
+  const policy = await admin.getKeyspacePolicy(name);
+  const overrides = await admin.listReplicaOverrides(name).catch((error: unknown) => {
+    if (hasReason(error, 'VERSION_TOO_LOW')) return [];
+    throw error;
+  });
   return {
     name,
     isHash: partitioning === Partitioning.HASH,
     replicas: replicaCount,
-    policy: Buffer.from(policy).toString('base64'),
+    policy: Buffer.from(PlacementPolicy.encode(policy).finish()).toString('base64'),
+    ...saveRanges(encodeRanges(policy.ranges)?.ranges ?? [], overrides),
     ...(limits === undefined ? {} : { limits }),
     shards: [],
   };

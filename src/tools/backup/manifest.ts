@@ -18,9 +18,11 @@ import { smallFilesInFlightMax } from './limits.js';
  *
  *     format 3   entries only; the shards are separate snapshots
  *     format 4   adds the cut, its changes and the archive
+ *     format 5   adds the ranges of policies
  *
- * A manifest without any cut is written in format 3, so that a cluster that has not raised its version can
- * still go back to the earlier release with its backups. Writing a backup needs no client, only chunk.ts and
+ * A manifest is written in the lowest format that can hold it, so that a cluster that has not raised its
+ * version can still go back to the earlier release with its backups. An earlier release would restore a
+ * policy without its ranges, so it must reject format 5. Writing a backup needs no client, only chunk.ts and
  * this file.
  */
 const base64 = z.base64();
@@ -61,6 +63,9 @@ const keyspaceSchema = z.object({
   replicas: z.int().min(1),
   /** An encoded PlacementPolicy (admin.proto). */
   policy: base64,
+  /** Encoded RangePolicies and ReplicaOverrides (admin.proto). Each is absent if it would be empty. */
+  ranges: base64.optional(),
+  overrides: base64.optional(),
   /** This field and `retainMs` are absent if they are not set. Readers that do not know them ignore them. */
   limits: z.object({ storageBytes: z.int().min(0), requestsPerSecond: z.int().min(0) }).optional(),
   /** The retention of the keyspace's history. */
@@ -184,7 +189,8 @@ export function writeManifest(
   manifest: Manifest,
   isCheckpoint = false,
 ): Promise<void> {
-  const format = manifest.keyspaces.some(({ consistent }) => consistent !== undefined) ? 4 : 3;
+  const has = (field: 'ranges' | 'consistent'): boolean => manifest.keyspaces.some((one) => one[field] !== undefined);
+  const format = has('ranges') ? 5 : has('consistent') ? 4 : 3;
   return writeCheckedJson(target, manifestName(name, isCheckpoint), format, manifest);
 }
 

@@ -12,6 +12,8 @@ import type { SavedKeyspace } from './manifest.js';
 import { readMarker, RestoreClaim, type RestoreMarker, type StoredMarker } from './restore_claim.js';
 import { type EntryOptions, listPlannedChunks, restoreEntries } from './restore_entries.js';
 import type { RestorePlan } from './restore_plan.js';
+import { hashShardsMax } from '../../base/limits.js';
+import { loadRanges } from './saved_ranges.js';
 
 /** Checks a restore, creates its keyspace, and continues one that was interrupted. */
 
@@ -111,21 +113,30 @@ export async function checkFiles(target: BackupTarget, plan: RestorePlan, option
 }
 
 /** The keyspace is pre-split as in the backup, so that all stores share the load from the start. */
-function toCreateOptions(
-  { isHash, replicas, policy, shards }: SavedKeyspace,
-  options: RestoreOptions,
-): CreateKeyspaceOptions {
+function toCreateOptions(keyspace: SavedKeyspace, options: RestoreOptions): CreateKeyspaceOptions {
+  const { isHash, replicas, shards } = keyspace;
   const { prefix = Buffer.alloc(0) } = options;
   const starts = shards.slice(1).map(({ start }) => Buffer.from(start, 'base64'));
-  const splitKeys = starts.filter((key) => inRange(key, prefix, endOfPrefix(prefix)));
-  const saved = PlacementPolicy.decode(Buffer.from(policy, 'base64'));
-  const voters = options.replicas ?? saved.voters;
+  const inPrefix = starts.filter((key) => inRange(key, prefix, endOfPrefix(prefix)));
+  // A keyspace can grow to more shards than it can be created with.
+  const stride = Math.ceil(inPrefix.length / (hashShardsMax - 1));
   return {
-    ...(options.policies
-      ? { policy: { ...saved, voters, spreadOver: Math.min(saved.spreadOver, voters) } }
-      : { replicas: options.replicas ?? replicas }),
-    ...(isHash ? { shards: shards.length } : { splitKeys }),
+    ...(options.policies ? toPolicyOptions(keyspace, options.replicas) : { replicas: options.replicas ?? replicas }),
+    ...(isHash ? { shards: shards.length } : { splitKeys: inPrefix.filter((_, at) => at % stride === 0) }),
   };
+}
+
+/** A given number of replicas applies to all keys, so it also replaces those of ranges and overrides. */
+function toPolicyOptions(keyspace: SavedKeyspace, voters: number | undefined): CreateKeyspaceOptions {
+  const saved = PlacementPolicy.decode(Buffer.from(keyspace.policy, 'base64'));
+  const { ranges, overrides } = loadRanges(keyspace);
+  if (voters === undefined) return { policy: { ...saved, ranges }, overrides };
+  const resized = ranges.map(({ spreadOver, ...range }) => ({
+    ...range,
+    voters: undefined,
+    spreadOver: spreadOver && Math.min(spreadOver, voters),
+  }));
+  return { policy: { ...saved, voters, spreadOver: Math.min(saved.spreadOver, voters), ranges: resized } };
 }
 
 /**
@@ -201,6 +212,8 @@ async function createKeyspace(
     Object.assign(claim.marker, replacement, { keyspaceId: 0 });
     await claim.flush();
   }
+  if (!options.policies && (plan.keyspace.ranges ?? plan.keyspace.overrides) !== undefined)
+    options.log(`the saved rules for ranges of ${name} are not restored, because --policies is not given`);
   try {
     const created = await admin.createKeyspace(name, { ...toCreateOptions(plan.keyspace, options), wait: true });
     claim.marker.keyspaceId = created.keyspaceId;

@@ -2,7 +2,11 @@ import { type Document, isNode, isSeq, LineCounter, parseDocument } from 'yaml';
 import { z } from 'zod';
 import { describeSchemaIssue } from '../../base/config/config_schema.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { LabelRule, PlacementPolicy, StoreSelectors } from '../../gen/skerry/v1/admin.js';
+import type { KeyspacePolicy, PolicyRange } from '../../client/index.js';
+import { encodeRanges } from '../../client/keyspace_policy.js';
+import type { LabelRule, RangePolicy, StoreSelectors } from '../../gen/skerry/v1/admin.js';
+import { readRangeRules } from '../../model/range_policy.js';
+import { formatKey, formatKeyPrefix, isTupleText, parseKey, parseKeyPrefix } from '../../model/text_form/keys.js';
 import { describeYamlError, findGarbledText } from '../../base/config/yaml_text.js';
 
 /**
@@ -15,6 +19,9 @@ import { describeYamlError, findGarbledText } from '../../base/config/yaml_text.
  *     never_lead: { zone: c }                        # one set of labels, or several
  *     learners:
  *       - { count: 1, on: { zone: c } }
+ *     ranges:                        # each replaces the settings that it names, for some keys
+ *       - { prefix: [tenant, acme], on: { region: eu } }
+ *       - { start: a, end: m, voters: 5 }
  */
 const labels = z.record(
   z.string(),
@@ -24,20 +31,49 @@ const labels = z.record(
 function oneOrMore<Item extends z.ZodType>(item: Item) {
   return z.preprocess((value): unknown => (Array.isArray(value) ? value : [value]), z.array(item));
 }
+const voterCount = z.int().min(1).max(7);
+const spreadLabels = oneOrMore(z.string().min(1)).refine((keys) => keys.length > 0, 'must name a label');
+const learnerRules = z.array(z.strictObject({ count: z.int().min(1).default(1), on: labels.default({}) }));
+
+/** A key as the command line accepts it. A list is a tuple. */
+const keyText = z
+  .union(
+    [z.string().min(1), z.array(z.union([z.string(), z.number(), z.boolean()])).min(1)],
+    'must be text, or a list of texts, numbers and booleans: put a number in quotes',
+  )
+  // YAML rounds a large integer, which would then select other keys.
+  .refine(
+    (key) => typeof key === 'string' || key.every((part) => !Number.isInteger(part) || Number.isSafeInteger(part)),
+    `has too large a number: write the tuple as text, as in '["id", 9007199254740993n]'`,
+  )
+  .refine((key) => typeof key === 'string' || isTupleText(JSON.stringify(key)), 'is not a valid tuple')
+  .transform((key) => (typeof key === 'string' ? key : JSON.stringify(key)));
+
+const rangeSchema = z
+  .strictObject({
+    prefix: keyText.optional(),
+    start: keyText.optional(),
+    end: keyText.optional(),
+    voters: voterCount.optional(),
+    on: labels.optional(),
+    spread: z.strictObject({ over: spreadLabels.optional(), at_least: z.int().min(0).optional() }).optional(),
+    leader: oneOrMore(labels).optional(),
+    never_lead: oneOrMore(labels).optional(),
+    learners: learnerRules.optional(),
+  })
+  .refine(
+    ({ prefix, start, end }) => (prefix === undefined) !== ((start ?? end) === undefined),
+    'needs either a prefix, or a start, an end or both',
+  );
+
 const schema = z.strictObject({
-  voters: z.int().min(1).max(7),
+  voters: voterCount,
   on: labels.default({}),
-  spread: z
-    .strictObject({
-      over: oneOrMore(z.string().min(1))
-        .refine((keys) => keys.length > 0, 'must name a label')
-        .default(['zone']),
-      at_least: z.int().min(1).optional(),
-    })
-    .prefault({}),
+  spread: z.strictObject({ over: spreadLabels.default(['zone']), at_least: z.int().min(1).optional() }).prefault({}),
   leader: oneOrMore(labels).default([]),
   never_lead: oneOrMore(labels).default([]),
-  learners: z.array(z.strictObject({ count: z.int().min(1).default(1), on: labels.default({}) })).default([]),
+  learners: learnerRules.default([]),
+  ranges: z.array(rangeSchema).optional(),
 });
 
 /** Reports an invalid policy. The message has one line per problem, with its position. */
@@ -46,7 +82,7 @@ export class PolicyError extends Error {
 }
 
 /** @throws PolicyError */
-export function parsePolicy(text: string): PlacementPolicy {
+export function parsePolicy(text: string): KeyspacePolicy {
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines });
   const garbled = findGarbledText(document, lines);
@@ -64,23 +100,51 @@ export function parsePolicy(text: string): PlacementPolicy {
     });
     throw new PolicyError(problems.join('\n'));
   }
-  const { voters, on, spread, leader, never_lead: never, learners } = result.data;
-  const [outermost = '', ...nested] = spread.over;
-  const [preferred = {}, ...fallbacks] = leader;
-  const toSelectors = (all: typeof leader): StoreSelectors => ({
-    selectors: all.map((one) => ({ on: labelRules(one) })),
-  });
+  const { voters, on, spread, leader, never_lead: never, learners, ranges } = result.data;
   return {
     voters,
     votersOn: labelRules(on),
-    spread: outermost,
+    ...toSpread(spread.over),
     spreadOver: spread.at_least ?? 0,
-    leaderOn: labelRules(preferred),
-    learners: learners.map((l) => ({ count: l.count, on: labelRules(l.on) })),
-    ...(nested.length > 0 && { spreadWithin: { keys: nested } }),
-    ...(fallbacks.length > 0 && { leaderFallbacks: toSelectors(fallbacks) }),
+    ...toLeader(leader),
+    learners: toLearners(learners),
     ...(never.length > 0 && { neverLead: toSelectors(never) }),
+    ...(ranges && { ranges: ranges.map(toRange) }),
   };
+}
+
+type Labels = z.output<typeof labels>;
+
+function toRange(range: z.output<typeof rangeSchema>): PolicyRange {
+  const { prefix, start, end, voters, on, spread, leader, never_lead: never, learners } = range;
+  return {
+    ...(prefix !== undefined && { prefix: Buffer.from(parseKeyPrefix(prefix)) }),
+    ...(start !== undefined && { start: Buffer.from(parseKey(start)) }),
+    ...(end !== undefined && { end: Buffer.from(parseKey(end)) }),
+    ...(voters !== undefined && { voters }),
+    ...(on && { votersOn: labelRules(on) }),
+    ...(spread?.over && toSpread(spread.over)),
+    ...(spread?.at_least !== undefined && { spreadOver: spread.at_least }),
+    ...(leader && toLeader(leader)),
+    ...(never && { neverLead: toSelectors(never) }),
+    ...(learners && { learners: toLearners(learners) }),
+  };
+}
+
+function toSpread([spread = '', ...keys]: readonly string[]) {
+  return { spread, ...(keys.length > 0 && { spreadWithin: { keys } }) };
+}
+
+function toLeader([preferred = {}, ...fallbacks]: readonly Labels[]) {
+  return { leaderOn: labelRules(preferred), ...(fallbacks.length > 0 && { leaderFallbacks: toSelectors(fallbacks) }) };
+}
+
+function toLearners(learners: z.output<typeof learnerRules>) {
+  return learners.map(({ count, on }) => ({ count, on: labelRules(on) }));
+}
+
+function toSelectors(all: readonly Labels[]): StoreSelectors {
+  return { selectors: all.map((one) => ({ on: labelRules(one) })) };
 }
 
 /** @throws PolicyError if an alias has no anchor, or if there are too many aliases */
@@ -116,23 +180,50 @@ function labelRules(provided: z.output<typeof labels>): LabelRule[] {
 }
 
 /** Converts a policy to the format that parsePolicy() reads, omitting empty settings. */
-export function policyView(policy: PlacementPolicy): Record<string, unknown> {
-  const toLabels = (rules: readonly LabelRule[]): unknown =>
-    Object.fromEntries(rules.map(({ key, values }) => [key, unwrap(values)]));
-  const formatLabels = (name: string, rules: readonly LabelRule[], more?: StoreSelectors): Record<string, unknown> => {
-    const all = [rules, ...(more?.selectors.map(({ on }) => on) ?? [])].filter((one) => one.length > 0);
-    return all.length === 0 ? {} : { [name]: unwrap(all.map(toLabels)) };
-  };
-  const learners = policy.learners.map(({ count, on }) => ({ count, ...formatLabels('on', on) }));
+export function policyView(policy: KeyspacePolicy): Record<string, unknown> {
   const over = unwrap([policy.spread, ...(policy.spreadWithin?.keys ?? [])]);
+  const ranges = encodeRanges(policy.ranges)?.ranges ?? [];
   return {
     voters: policy.voters,
     ...formatLabels('on', policy.votersOn),
     spread: { over, ...(policy.spreadOver === 0 ? {} : { at_least: policy.spreadOver }) },
     ...formatLabels('leader', policy.leaderOn, policy.leaderFallbacks),
     ...formatLabels('never_lead', [], policy.neverLead),
-    ...(learners.length === 0 ? {} : { learners }),
+    ...(policy.learners.length === 0 ? {} : { learners: formatLearners(policy.learners) }),
+    ...(ranges.length === 0 ? {} : { ranges: ranges.map(rangeView) }),
   };
+}
+
+/** In a range, an empty setting lifts the inherited one, so it is not omitted. */
+function rangeView(range: RangePolicy): Record<string, unknown> {
+  const { voters, votersOn, spread, spreadOver, spreadWithin, leaderOn, leaderFallbacks, neverLead, learners } =
+    readRangeRules(range);
+  const spreadView = {
+    ...(spread !== undefined && { over: unwrap([spread || 'zone', ...(spreadWithin?.keys ?? [])]) }),
+    ...(spreadOver !== undefined && { at_least: spreadOver }),
+  };
+  return {
+    ...(range.prefix.length > 0 && { prefix: formatKeyPrefix(range.prefix) }),
+    ...(range.startKey.length > 0 && { start: formatKey(range.startKey) }),
+    ...(range.endKey.length > 0 && { end: formatKey(range.endKey) }),
+    ...(voters !== undefined && { voters }),
+    ...(votersOn && { on: {}, ...formatLabels('on', votersOn) }),
+    ...((spread ?? spreadOver) !== undefined && { spread: spreadView }),
+    ...(leaderOn && { leader: [], ...formatLabels('leader', leaderOn, leaderFallbacks) }),
+    ...(neverLead && { never_lead: [], ...formatLabels('never_lead', [], neverLead) }),
+    ...(learners && { learners: formatLearners(learners) }),
+  };
+}
+
+function formatLabels(name: string, rules: readonly LabelRule[], more?: StoreSelectors): Record<string, unknown> {
+  const toLabels = (one: readonly LabelRule[]): unknown =>
+    Object.fromEntries(one.map(({ key, values }) => [key, unwrap(values)]));
+  const all = [rules, ...(more?.selectors.map(({ on }) => on) ?? [])].filter((one) => one.length > 0);
+  return all.length === 0 ? {} : { [name]: unwrap(all.map(toLabels)) };
+}
+
+function formatLearners(learners: KeyspacePolicy['learners']): unknown[] {
+  return learners.map(({ count, on }) => ({ count, ...formatLabels('on', on) }));
 }
 
 function unwrap(items: readonly unknown[]): unknown {

@@ -1,4 +1,4 @@
-import type { KeyspaceSummary } from '../../model/dashboard_responses.js';
+import type { KeyspaceSummary, PolicyRow } from '../../model/dashboard_responses.js';
 import { Chart } from './chart.js';
 import { bytes, count, duration, plural, rate } from './format.js';
 import { Mirrors } from './mirrors.js';
@@ -41,7 +41,7 @@ export const keyspaces: View<'keyspaces'> = {
 export const keyspace: View<'keyspace'> = {
   title: 'Keyspace',
   everyMs: 2_000,
-  show: ({ keyspace: row, samples }) => {
+  show: ({ keyspace: row, samples, policy, policyLeftOut }) => {
     const times = samples.map(({ atS }) => atS);
     const quota = row.quotaBytes === 0 ? [] : [{ name: 'Quota', values: samples.map(() => row.quotaBytes) }];
     const params = { keyspace: row.name };
@@ -56,6 +56,21 @@ export const keyspace: View<'keyspace'> = {
         </p>
         <Figures figures={listFigures(row)} />
         <Mirrors keyspaces={[row]} />
+        {policy.length > 0 && (
+          <Table
+            label="Ranges and overrides"
+            rows={policy}
+            keyOf={({ keys }) => keys}
+            none=""
+            columns={[
+              { title: 'Keys', cell: ({ keys }) => keys },
+              { title: 'Rules', cell: ({ rules }) => rules },
+              { title: 'State', cell: showPolicyState },
+              { title: 'Detail', cell: ({ detail }) => detail },
+            ]}
+          />
+        )}
+        {policyLeftOut > 0 && <p class="none">{`and ${count(policyLeftOut)} more`}</p>}
         <div class="charts">
           <Chart
             key={`size ${quota.length}`}
@@ -79,6 +94,18 @@ export const keyspace: View<'keyspace'> = {
     );
   },
 };
+
+const policyStates = {
+  met: ['good', 'met'],
+  pending: ['warning', 'not met yet'],
+  blocked: ['bad', 'cannot be met'],
+  manual: ['calm', 'manual'],
+} as const;
+
+function showPolicyState({ state }: PolicyRow): ComponentChildren {
+  const [tone, text] = policyStates[state];
+  return <State tone={tone}>{text}</State>;
+}
 
 function listFigures(row: KeyspaceSummary): Figure[] {
   const { quotaBytes, rateLimit } = row;

@@ -5,16 +5,20 @@ import { restoreRow } from '../../../placement/state/rows.js';
 import { StoredCatalog } from '../../../store/placement/stored_catalog.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
 import { errorMessage } from '../../base/thrown.js';
-import type { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
+import type { PlacementPolicy, RangePolicy, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
 import type { Partitioning, Shard } from '../../gen/skerry/v1/meta.js';
 import { getGeneration, type PlacementCopy } from './stopped_placement.js';
 import type { StoppedStore } from './stopped_store.js';
+import { listOverrides, listRanges } from '../../../placement/state/policy_export.js';
+import { must } from '../../base/assert.js';
 
 export interface CatalogKeyspace {
   readonly keyspaceId: number;
   readonly name: string;
   readonly partitioning: Partitioning;
   readonly policy: PlacementPolicy;
+  readonly ranges?: RangePolicy[];
+  readonly overrides?: readonly ReplicaOverride[];
   /** False if it was still being created, so that a range without replicas has never had entries. */
   readonly isReady: boolean;
 }
@@ -55,7 +59,9 @@ export function listKeyspaces(
   warn: (text: string) => void,
 ): CatalogKeyspace[] {
   const known = [...(placement?.keyspaces.all() ?? [])].filter(({ phase }) => phase !== 'planning');
-  const keyspaces = new Map(known.map((record) => [record.keyspaceId, fromRecord(record)]));
+  const keyspaces = new Map(
+    known.map((record) => [record.keyspaceId, fromRecord(must(placement, 'a catalog'), record)]),
+  );
   for (const shard of shards) {
     const { keyspaceId, partitioning } = shard;
     if (keyspaces.has(keyspaceId) || placement?.wasDropped(keyspaceId) === true) continue;
@@ -69,6 +75,8 @@ export function listKeyspaces(
   return [...keyspaces.values()].sort((a, b) => a.keyspaceId - b.keyspaceId);
 }
 
-function fromRecord({ keyspaceId, name, partitioning, replicaCount, rules, phase }: KeyspaceRecord): CatalogKeyspace {
-  return { keyspaceId, name, partitioning, policy: rules ?? plainRules(replicaCount), isReady: phase === 'ready' };
+function fromRecord(state: ClusterState, record: KeyspaceRecord): CatalogKeyspace {
+  const { keyspaceId, name, partitioning, replicaCount, rules = plainRules(replicaCount), phase } = record;
+  const parts = { ranges: [...listRanges(record)], overrides: listOverrides(state, record) };
+  return { keyspaceId, name, partitioning, policy: rules, ...parts, isReady: phase === 'ready' };
 }

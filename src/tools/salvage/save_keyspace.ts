@@ -14,6 +14,7 @@ import { type PlannedRange, planRanges } from './range_plan.js';
 import { type RangeSink, readRange } from './read_range.js';
 import type { ReplayedReplica } from './replay_shards.js';
 import { TransactionResolver } from './resolve_transactions.js';
+import { saveRanges } from '../backup/saved_ranges.js';
 
 /**
  *     complete   the backup has every acknowledged write to the range
@@ -49,12 +50,13 @@ export async function saveKeyspace(
   const writer = new KeyspaceWriter(target, keyspace, new TransactionResolver(replicas), progress);
   for (const range of planRanges(keyspace.keyspaceId, replicas)) await writer.write(range);
   await writer.finishChunk();
-  const { name, partitioning, policy } = keyspace;
+  const { name, partitioning, policy, ranges = [], overrides = [] } = keyspace;
   const saved: SavedKeyspace = {
     name,
     isHash: partitioning === Partitioning.HASH,
     replicas: policy.voters,
     policy: Buffer.from(PlacementPolicy.encode(policy).finish()).toString('base64'),
+    ...saveRanges(ranges, overrides),
     shards: writer.shards,
   };
   return { saved, ranges: writer.ranges, transactions: writer.resolver.counts };

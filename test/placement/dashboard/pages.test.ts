@@ -7,6 +7,9 @@ import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
 import { rowsShownMax } from '../../../placement/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster } from '../support/scripted_cluster.js';
+import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
+import { encodeRanges } from '../../../src/client/keyspace_policy.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 
 async function look<P extends Page>(
   cluster: ScriptedCluster,
@@ -111,4 +114,23 @@ t.test('rejects malformed parameters with their name', async (t) => {
     const { error } = await cluster.call(DashboardService.look, { page, about: { [name]: value } });
     assertMatch(t, error?.detail, { $case: 'invalidArgument', value: { field: name } });
   }
+});
+
+t.test("a keyspace's page shows its ranges, those that cannot be met first", async (t) => {
+  const cluster = await ScriptedCluster.start(3);
+  const policy = plainRules(3);
+  const setRanges = (voters: number) =>
+    encodeRanges([
+      { prefix: 'a/', voters: 1 },
+      { prefix: 'b/', voters },
+    ]);
+  await cluster.createKeyspace('ks', { partitioning: Partitioning.RANGE, shards: 0, policy, ranges: setRanges(3) });
+  await cluster.call(AdminService.setKeyspacePolicy, { keyspace: 'ks', policy, ranges: setRanges(5) });
+  const readRows = async () => (await look(cluster, 'keyspace', { keyspace: 'ks' })).policy;
+  await cluster.until('the range is blocked', async () => (await readRows())[0]?.state === 'blocked');
+  assertMatch(t, await readRows(), [
+    { keys: 'prefix b/', rules: '5 voters', detail: /3 of 5 voters; no store can accept the replica/ },
+    { keys: 'prefix a/', rules: '1 voter', state: 'met' },
+    { keys: 'all other keys', rules: '3 voters', state: 'met' },
+  ]);
 });

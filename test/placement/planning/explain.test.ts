@@ -9,6 +9,7 @@ import { explainShard, explainStore } from '../../../placement/planning/explain.
 import { drive } from '../support/driven_controller.js';
 import type { FixedView, ViewSpec } from '../support/fixed_view.js';
 import { fixedView } from '../support/fixed_view.js';
+import { ResolvedPolicy } from '../../../placement/planning/rules/resolved_policy.js';
 
 const three = { 1: 'v', 2: 'v', 3: 'v' };
 
@@ -78,7 +79,9 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
 
 t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {
   const { planning } = contextOf({ stores: [{}, {}, {}, {}, {}], shards: [{ replicas: three }, { replicas: three }] });
-  const changes = finish(planPolicy(planning, 1, plainRules(5)));
+  const changes = finish(
+    planPolicy(planning, planning.view.state.keyspaces.find(1), new ResolvedPolicy(plainRules(5))),
+  );
   t.strictSame(changes, ['2 shards: add-replica', 'store 4 gets 1 replica', 'store 5 gets 1 replica']);
   const shard = must(planning.view.state.shards.get(1), 'a shard');
   t.equal(planning.view.effectiveRules(shard).voters, 3, 'the rules are as before');

@@ -66,7 +66,17 @@ furtherTest(t, 'stores that contact a new, empty cluster keep serving, and it is
   const { cluster, clock, admin, member, store } = world;
   await admin((a) => a.createKeyspace('dropped', { wait: true }));
   await admin((a) => a.dropKeyspace('dropped'));
-  await admin((a) => a.createKeyspace('pair', { policy: PlacementPolicy.fromPartial({ voters: 2 }), wait: true }));
+  const ranges = [{ prefix: 'a', voters: 3 }];
+  await admin((a) =>
+    a.createKeyspace('pair', { policy: { ...PlacementPolicy.fromPartial({ voters: 2 }), ranges }, wait: true }),
+  );
+  const { shardId, replicas } = must(cluster.shards().at(-1), 'a shard');
+  const storeId = must(
+    [1, 2, 3].find((id) => !replicas.some((replica) => replica.storeId === id)),
+    'a free store',
+  );
+  await admin((a) => a.addReplica({ shardId, storeId, learner: false, wait: true }));
+  const overrides = await admin((a) => a.listReplicaOverrides('pair'));
   await admin((a) => a.setKeyspaceLimits('pair', { storageBytes: 1, requestsPerSecond: 50 }));
   await clock.resolve((await world.connect('pair')).set('k', 'v'));
   const keyspaces = await admin((a) => a.listKeyspaces());
@@ -88,6 +98,8 @@ furtherTest(t, 'stores that contact a new, empty cluster keep serving, and it is
   await clock.until(() => cluster.running().every((one) => one.store.session.connected), 'the stores reconnect');
   t.strictSame(await admin((a) => a.listKeyspaces()), keyspaces);
   t.strictSame(await admin((a) => a.getKeyspacePolicy('pair')), policy);
+  t.strictSame(await admin((a) => a.listReplicaOverrides('pair')), overrides);
+  t.strictSame([policy.ranges?.length, overrides.length], [1, 1]);
   await clock.advance(3_000);
   assertMatch(t, await admin((a) => a.getKeyspaceLimits('pair')), { storageBytes: 1, requestsPerSecond: 50 });
   await assertRejects(t, clock.resolve((await world.connect('pair')).set('more', 'v')), { code: 'QUOTA_EXCEEDED' });

@@ -8,12 +8,14 @@ import { keyspaceName } from '../../sim/workload.js';
 /** Starts a simulated cluster of real stores and placement members. A process that exits fails the test. */
 export async function startWholeCluster(
   t: Test,
-  shape: { readonly stores: number; readonly placements: number },
+  shape: { readonly stores: number; readonly placements: number; readonly labels?: readonly Record<string, string>[] },
   keyspace: CreateKeyspaceOptions = { splitKeys: ['m'] },
 ) {
   const clock = new VirtualClock();
   const hooks = { log: () => undefined, unexpected: (error: Error) => void t.error(error, 'no process exits') };
   const cluster = new SimCluster(clock, { ...shape, clockDrift: 0, syncMs: 1 }, 1, hooks);
+  for (const [at, machine] of cluster.stores.entries())
+    machine.labels = Object.entries(shape.labels?.[at] ?? {}).map(([key, value]) => ({ key, value }));
   await cluster.begin(keyspace);
   const runtime = new VirtualRuntime(clock, 2);
   const dial = cluster.net.rpc.dial('client', runtime);

@@ -9,6 +9,8 @@ import type { KeyspaceClient } from '../../../src/client/core/keyspace_client.js
 import type { KeyEntry } from '../../../src/client/index.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { clusterFor, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
+import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
+import { changeShard, shardId, shardsOf, storesOf } from '../../cluster/support.js';
 
 async function entriesOf(client: Pick<KeyspaceClient, 'scan'>): Promise<KeyEntry[]> {
   const entries: KeyEntry[] = [];
@@ -180,4 +182,40 @@ t.test('a keyspace that is dropped during a backup is skipped, even if it is rec
   );
   const wanted = { ...fullBackup, keyspaces: ['other'] };
   await assertRejects(t, createBackup({ ...saved, connect }, memoryTarget(), wanted), { code: 'NOT_FOUND' });
+});
+
+t.test('ranges and overrides are restored with the policies, and their loss is reported otherwise', async (t) => {
+  const policy = parsePolicy('{ voters: 1, ranges: [{ prefix: [tenant, 7], voters: 3 }] }');
+  const { saved } = await clusterFor(t, { stores: 3, keyspace: { policy } });
+  const { admin } = saved;
+  await changeShard(
+    admin,
+    'default',
+    ([first]) => first,
+    (shard) => {
+      const storeId = 1 + ((storesOf(shard)[0] ?? 0) % 3);
+      return admin.addReplica({ shardId: shardId(shard), storeId, learner: false, wait: true });
+    },
+  );
+  const target = memoryTarget();
+  const backup = await createBackup(saved, target, fullBackup);
+  assertMatch(t, (await target.get(`backups/${backup.name}.json`))?.toString(), /^\{"format":5,/);
+  const plan = planBackup(backup, 'default');
+  const readRules = async (name: string) => ({
+    ranges: (await admin.getKeyspacePolicy(name)).ranges,
+    overrides: (await admin.listReplicaOverrides(name)).map(({ endKey, voters }) => ({ endKey, voters })),
+  });
+  await restoreKeyspace(saved, target, plan, { ...plainRestore, name: 'copy', policies: true });
+  t.strictSame(await readRules('copy'), await readRules('default'));
+  assertMatch(t, await readRules('copy'), { ranges: [{ voters: 3 }], overrides: [{ voters: 2 }] });
+
+  await restoreKeyspace(saved, target, plan, { ...plainRestore, name: 'small', policies: true, replicas: 1 });
+  t.strictSame(
+    (await shardsOf(admin, 'small')).map((shard) => storesOf(shard).length),
+    [1, 1, 1],
+  );
+  const lines: string[] = [];
+  await restoreKeyspace(saved, target, plan, { ...plainRestore, name: 'plain', log: (line) => lines.push(line) });
+  t.strictSame(await readRules('plain'), { ranges: undefined, overrides: [] });
+  assertMatch(t, lines, [/ranges of plain are not restored/]);
 });

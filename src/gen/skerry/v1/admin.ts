@@ -128,6 +128,10 @@ export interface CreateKeyspaceRequest {
   policy: PlacementPolicy | undefined;
   /** If true, this is a dry run that reports where the shards would be placed. */
   plan: boolean;
+  /** The ranges of keys with policies of their own. Each begins in shards of its own. */
+  ranges?: RangePolicies | undefined;
+  /** The overrides that a backup has saved. Only their bounds and voters are used. */
+  overrides?: ReplicaOverrides | undefined;
 }
 
 /** CreateKeyspaceResponse describes the new keyspace. */
@@ -564,12 +568,97 @@ export interface StoreSelector {
   on: LabelRule[];
 }
 
+/** LearnerRules lists the learners of a shard. */
+export interface LearnerRules {
+  rules: LearnerRule[];
+}
+
+/** RangePolicies lists ranges of an ordered keyspace. Two ranges are disjoint, or one contains the other. */
+export interface RangePolicies {
+  ranges: RangePolicy[];
+}
+
+/**
+ * RangePolicy replaces fields of PlacementPolicy for a range of keys. An absent field is inherited from the
+ * narrowest enclosing range, or else from the keyspace. A field that is present but empty lifts the rule.
+ */
+export interface RangePolicy {
+  /** A range has either a prefix or bounds. The keys are stored bytes, and an empty bound is open. */
+  prefix: Uint8Array;
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  voters?: number | undefined;
+  votersOn?: StoreSelector | undefined;
+  /** It also replaces spread_within, which is not accepted without it. */
+  spread?: string | undefined;
+  spreadOver?: number | undefined;
+  spreadWithin?: LabelKeys | undefined;
+  /** It also replaces leader_fallbacks, which is not accepted without it. */
+  leaderOn?: StoreSelector | undefined;
+  leaderFallbacks?: StoreSelectors | undefined;
+  neverLead?: StoreSelectors | undefined;
+  learners?: LearnerRules | undefined;
+}
+
+/** ReplicaOverrides lists overrides in the order of their keys. They do not overlap. */
+export interface ReplicaOverrides {
+  overrides: ReplicaOverride[];
+}
+
+/**
+ * ReplicaOverride records that replicas of a range of keys were added or removed manually. It takes
+ * precedence over the policy.
+ */
+export interface ReplicaOverride {
+  overrideId: number;
+  /** Encoded keys, as in Shard. */
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  /** 0 if the policy determines the number of voters. */
+  voters: number;
+  /** The stores that hold a learner in addition to those of the policy. */
+  learnerStoreIds: number[];
+}
+
+/** ListReplicaOverridesRequest names a keyspace. */
+export interface ListReplicaOverridesRequest {
+  clusterId: number;
+  keyspace: string;
+}
+
+/** ListReplicaOverridesResponse has its overrides, in the order of their keys. */
+export interface ListReplicaOverridesResponse {
+  error: Error | undefined;
+  overrides: ReplicaOverride[];
+}
+
+/** RemoveReplicaOverridesRequest selects overrides with exactly one of override_id, shard_id and all. */
+export interface RemoveReplicaOverridesRequest {
+  clusterId: number;
+  keyspace: string;
+  overrideId: number;
+  /** Selects the keys of this shard. An override remains for its other keys. */
+  shardId: number;
+  all: boolean;
+}
+
+/** RemoveReplicaOverridesResponse counts the overrides that were removed or narrowed. */
+export interface RemoveReplicaOverridesResponse {
+  error: Error | undefined;
+  removed: number;
+}
+
 /** SetKeyspacePolicyRequest sets a policy. With `plan` it is a dry run that only reports the changes. */
 export interface SetKeyspacePolicyRequest {
   clusterId: number;
   keyspace: string;
   policy: PlacementPolicy | undefined;
   plan: boolean;
+  /**
+   * Replaces all ranges of the keyspace. If it is absent, they are kept, so that a program that does not know
+   * ranges cannot drop them. Ranges need cluster version 10.
+   */
+  ranges?: RangePolicies | undefined;
 }
 
 /** SetKeyspacePolicyResponse has the changes that follow from the policy, one line per kind of change. */
@@ -588,6 +677,8 @@ export interface GetKeyspacePolicyRequest {
 export interface GetKeyspacePolicyResponse {
   error: Error | undefined;
   policy: PlacementPolicy | undefined;
+  /** In the order of their keys, and a wider range before those within it. Absent if there are none. */
+  ranges?: RangePolicies | undefined;
 }
 
 /** SetKeyspaceLimitsRequest changes the limits that are present, and keeps the others. 0 removes a limit. */
@@ -1022,6 +1113,8 @@ function createBaseCreateKeyspaceRequest(): CreateKeyspaceRequest {
     wait: false,
     policy: undefined,
     plan: false,
+    ranges: undefined,
+    overrides: undefined,
   };
 }
 
@@ -1053,6 +1146,12 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
     }
     if (message.plan !== false) {
       writer.uint32(72).bool(message.plan);
+    }
+    if (message.ranges !== undefined) {
+      RangePolicies.encode(message.ranges, writer.uint32(82).fork()).join();
+    }
+    if (message.overrides !== undefined) {
+      ReplicaOverrides.encode(message.overrides, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -1142,6 +1241,22 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
             message.plan = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.ranges = RangePolicies.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.overrides = ReplicaOverrides.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1169,6 +1284,12 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
     message.policy =
       object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
     message.plan = object.plan ?? false;
+    message.ranges =
+      object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
+    message.overrides =
+      object.overrides !== undefined && object.overrides !== null
+        ? ReplicaOverrides.fromPartial(object.overrides)
+        : undefined;
     return message;
   },
 };
@@ -5594,8 +5715,810 @@ export const StoreSelector: MessageFns<StoreSelector> = {
   },
 };
 
+function createBaseLearnerRules(): LearnerRules {
+  return { rules: [] };
+}
+
+export const LearnerRules: MessageFns<LearnerRules> = {
+  encode(message: LearnerRules, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.rules) {
+      LearnerRule.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LearnerRules {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLearnerRules();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rules.push(LearnerRule.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LearnerRules>): LearnerRules {
+    return LearnerRules.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LearnerRules>): LearnerRules {
+    const message = createBaseLearnerRules();
+    message.rules = object.rules?.map((e) => LearnerRule.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRangePolicies(): RangePolicies {
+  return { ranges: [] };
+}
+
+export const RangePolicies: MessageFns<RangePolicies> = {
+  encode(message: RangePolicies, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.ranges) {
+      RangePolicy.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RangePolicies {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRangePolicies();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ranges.push(RangePolicy.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RangePolicies>): RangePolicies {
+    return RangePolicies.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RangePolicies>): RangePolicies {
+    const message = createBaseRangePolicies();
+    message.ranges = object.ranges?.map((e) => RangePolicy.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRangePolicy(): RangePolicy {
+  return {
+    prefix: new Uint8Array(0),
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    voters: undefined,
+    votersOn: undefined,
+    spread: undefined,
+    spreadOver: undefined,
+    spreadWithin: undefined,
+    leaderOn: undefined,
+    leaderFallbacks: undefined,
+    neverLead: undefined,
+    learners: undefined,
+  };
+}
+
+export const RangePolicy: MessageFns<RangePolicy> = {
+  encode(message: RangePolicy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.prefix.length !== 0) {
+      writer.uint32(10).bytes(message.prefix);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.voters !== undefined) {
+      writer.uint32(32).uint32(message.voters);
+    }
+    if (message.votersOn !== undefined) {
+      StoreSelector.encode(message.votersOn, writer.uint32(42).fork()).join();
+    }
+    if (message.spread !== undefined) {
+      writer.uint32(50).string(message.spread);
+    }
+    if (message.spreadOver !== undefined) {
+      writer.uint32(56).uint32(message.spreadOver);
+    }
+    if (message.spreadWithin !== undefined) {
+      LabelKeys.encode(message.spreadWithin, writer.uint32(66).fork()).join();
+    }
+    if (message.leaderOn !== undefined) {
+      StoreSelector.encode(message.leaderOn, writer.uint32(74).fork()).join();
+    }
+    if (message.leaderFallbacks !== undefined) {
+      StoreSelectors.encode(message.leaderFallbacks, writer.uint32(82).fork()).join();
+    }
+    if (message.neverLead !== undefined) {
+      StoreSelectors.encode(message.neverLead, writer.uint32(90).fork()).join();
+    }
+    if (message.learners !== undefined) {
+      LearnerRules.encode(message.learners, writer.uint32(98).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RangePolicy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRangePolicy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.prefix = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.voters = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.votersOn = StoreSelector.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.spread = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.spreadOver = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.spreadWithin = LabelKeys.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.leaderOn = StoreSelector.decode(reader, reader.uint32());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.leaderFallbacks = StoreSelectors.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.neverLead = StoreSelectors.decode(reader, reader.uint32());
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.learners = LearnerRules.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RangePolicy>): RangePolicy {
+    return RangePolicy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RangePolicy>): RangePolicy {
+    const message = createBaseRangePolicy();
+    message.prefix = object.prefix ?? new Uint8Array(0);
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.voters = object.voters ?? undefined;
+    message.votersOn =
+      object.votersOn !== undefined && object.votersOn !== null
+        ? StoreSelector.fromPartial(object.votersOn)
+        : undefined;
+    message.spread = object.spread ?? undefined;
+    message.spreadOver = object.spreadOver ?? undefined;
+    message.spreadWithin =
+      object.spreadWithin !== undefined && object.spreadWithin !== null
+        ? LabelKeys.fromPartial(object.spreadWithin)
+        : undefined;
+    message.leaderOn =
+      object.leaderOn !== undefined && object.leaderOn !== null
+        ? StoreSelector.fromPartial(object.leaderOn)
+        : undefined;
+    message.leaderFallbacks =
+      object.leaderFallbacks !== undefined && object.leaderFallbacks !== null
+        ? StoreSelectors.fromPartial(object.leaderFallbacks)
+        : undefined;
+    message.neverLead =
+      object.neverLead !== undefined && object.neverLead !== null
+        ? StoreSelectors.fromPartial(object.neverLead)
+        : undefined;
+    message.learners =
+      object.learners !== undefined && object.learners !== null ? LearnerRules.fromPartial(object.learners) : undefined;
+    return message;
+  },
+};
+
+function createBaseReplicaOverrides(): ReplicaOverrides {
+  return { overrides: [] };
+}
+
+export const ReplicaOverrides: MessageFns<ReplicaOverrides> = {
+  encode(message: ReplicaOverrides, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.overrides) {
+      ReplicaOverride.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaOverrides {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaOverrides();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.overrides.push(ReplicaOverride.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplicaOverrides>): ReplicaOverrides {
+    return ReplicaOverrides.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplicaOverrides>): ReplicaOverrides {
+    const message = createBaseReplicaOverrides();
+    message.overrides = object.overrides?.map((e) => ReplicaOverride.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseReplicaOverride(): ReplicaOverride {
+  return { overrideId: 0, startKey: new Uint8Array(0), endKey: new Uint8Array(0), voters: 0, learnerStoreIds: [] };
+}
+
+export const ReplicaOverride: MessageFns<ReplicaOverride> = {
+  encode(message: ReplicaOverride, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.overrideId !== 0) {
+      writer.uint32(8).uint64(message.overrideId);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.voters !== 0) {
+      writer.uint32(32).uint32(message.voters);
+    }
+    if (message.learnerStoreIds.length !== 0) {
+      writer.uint32(42).fork();
+      for (const v of message.learnerStoreIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaOverride {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaOverride();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.overrideId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.voters = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag === 40) {
+              message.learnerStoreIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 42) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.learnerStoreIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplicaOverride>): ReplicaOverride {
+    return ReplicaOverride.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplicaOverride>): ReplicaOverride {
+    const message = createBaseReplicaOverride();
+    message.overrideId = object.overrideId ?? 0;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.voters = object.voters ?? 0;
+    message.learnerStoreIds = object.learnerStoreIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseListReplicaOverridesRequest(): ListReplicaOverridesRequest {
+  return { clusterId: 0, keyspace: '' };
+}
+
+export const ListReplicaOverridesRequest: MessageFns<ListReplicaOverridesRequest> = {
+  encode(message: ListReplicaOverridesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListReplicaOverridesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListReplicaOverridesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListReplicaOverridesRequest>): ListReplicaOverridesRequest {
+    return ListReplicaOverridesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListReplicaOverridesRequest>): ListReplicaOverridesRequest {
+    const message = createBaseListReplicaOverridesRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    return message;
+  },
+};
+
+function createBaseListReplicaOverridesResponse(): ListReplicaOverridesResponse {
+  return { error: undefined, overrides: [] };
+}
+
+export const ListReplicaOverridesResponse: MessageFns<ListReplicaOverridesResponse> = {
+  encode(message: ListReplicaOverridesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.overrides) {
+      ReplicaOverride.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListReplicaOverridesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListReplicaOverridesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.overrides.push(ReplicaOverride.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListReplicaOverridesResponse>): ListReplicaOverridesResponse {
+    return ListReplicaOverridesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListReplicaOverridesResponse>): ListReplicaOverridesResponse {
+    const message = createBaseListReplicaOverridesResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.overrides = object.overrides?.map((e) => ReplicaOverride.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRemoveReplicaOverridesRequest(): RemoveReplicaOverridesRequest {
+  return { clusterId: 0, keyspace: '', overrideId: 0, shardId: 0, all: false };
+}
+
+export const RemoveReplicaOverridesRequest: MessageFns<RemoveReplicaOverridesRequest> = {
+  encode(message: RemoveReplicaOverridesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.overrideId !== 0) {
+      writer.uint32(24).uint64(message.overrideId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(32).uint64(message.shardId);
+    }
+    if (message.all !== false) {
+      writer.uint32(40).bool(message.all);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveReplicaOverridesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveReplicaOverridesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.overrideId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.all = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveReplicaOverridesRequest>): RemoveReplicaOverridesRequest {
+    return RemoveReplicaOverridesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveReplicaOverridesRequest>): RemoveReplicaOverridesRequest {
+    const message = createBaseRemoveReplicaOverridesRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.overrideId = object.overrideId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.all = object.all ?? false;
+    return message;
+  },
+};
+
+function createBaseRemoveReplicaOverridesResponse(): RemoveReplicaOverridesResponse {
+  return { error: undefined, removed: 0 };
+}
+
+export const RemoveReplicaOverridesResponse: MessageFns<RemoveReplicaOverridesResponse> = {
+  encode(message: RemoveReplicaOverridesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.removed !== 0) {
+      writer.uint32(16).uint32(message.removed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveReplicaOverridesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveReplicaOverridesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.removed = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveReplicaOverridesResponse>): RemoveReplicaOverridesResponse {
+    return RemoveReplicaOverridesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveReplicaOverridesResponse>): RemoveReplicaOverridesResponse {
+    const message = createBaseRemoveReplicaOverridesResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.removed = object.removed ?? 0;
+    return message;
+  },
+};
+
 function createBaseSetKeyspacePolicyRequest(): SetKeyspacePolicyRequest {
-  return { clusterId: 0, keyspace: '', policy: undefined, plan: false };
+  return { clusterId: 0, keyspace: '', policy: undefined, plan: false, ranges: undefined };
 }
 
 export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
@@ -5611,6 +6534,9 @@ export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
     }
     if (message.plan !== false) {
       writer.uint32(32).bool(message.plan);
+    }
+    if (message.ranges !== undefined) {
+      RangePolicies.encode(message.ranges, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -5660,6 +6586,14 @@ export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
             message.plan = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.ranges = RangePolicies.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5682,6 +6616,8 @@ export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
     message.policy =
       object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
     message.plan = object.plan ?? false;
+    message.ranges =
+      object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
     return message;
   },
 };
@@ -5821,7 +6757,7 @@ export const GetKeyspacePolicyRequest: MessageFns<GetKeyspacePolicyRequest> = {
 };
 
 function createBaseGetKeyspacePolicyResponse(): GetKeyspacePolicyResponse {
-  return { error: undefined, policy: undefined };
+  return { error: undefined, policy: undefined, ranges: undefined };
 }
 
 export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = {
@@ -5831,6 +6767,9 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
     }
     if (message.policy !== undefined) {
       PlacementPolicy.encode(message.policy, writer.uint32(18).fork()).join();
+    }
+    if (message.ranges !== undefined) {
+      RangePolicies.encode(message.ranges, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -5864,6 +6803,14 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
             message.policy = PlacementPolicy.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ranges = RangePolicies.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5884,6 +6831,8 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.policy =
       object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
+    message.ranges =
+      object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
     return message;
   },
 };
@@ -8644,7 +9593,7 @@ export const AdminService = {
       Buffer.from(SetKeyspacePolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SetKeyspacePolicyResponse => SetKeyspacePolicyResponse.decode(value),
   },
-  /** GetKeyspacePolicy shows a keyspace's policy. */
+  /** GetKeyspacePolicy shows a keyspace's policy, with its ranges. */
   getKeyspacePolicy: {
     path: '/skerry.v1.Admin/GetKeyspacePolicy' as const,
     requestStream: false as const,
@@ -8655,6 +9604,34 @@ export const AdminService = {
     responseSerialize: (value: GetKeyspacePolicyResponse): Buffer =>
       Buffer.from(GetKeyspacePolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetKeyspacePolicyResponse => GetKeyspacePolicyResponse.decode(value),
+  },
+  /** ListReplicaOverrides lists the keys whose replicas were changed manually. It needs cluster version 10. */
+  listReplicaOverrides: {
+    path: '/skerry.v1.Admin/ListReplicaOverrides' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListReplicaOverridesRequest): Buffer =>
+      Buffer.from(ListReplicaOverridesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListReplicaOverridesRequest => ListReplicaOverridesRequest.decode(value),
+    responseSerialize: (value: ListReplicaOverridesResponse): Buffer =>
+      Buffer.from(ListReplicaOverridesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListReplicaOverridesResponse => ListReplicaOverridesResponse.decode(value),
+  },
+  /**
+   * RemoveReplicaOverrides returns keys to the keyspace's policy after manual changes of their replicas. It
+   * needs cluster version 10.
+   */
+  removeReplicaOverrides: {
+    path: '/skerry.v1.Admin/RemoveReplicaOverrides' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveReplicaOverridesRequest): Buffer =>
+      Buffer.from(RemoveReplicaOverridesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveReplicaOverridesRequest => RemoveReplicaOverridesRequest.decode(value),
+    responseSerialize: (value: RemoveReplicaOverridesResponse): Buffer =>
+      Buffer.from(RemoveReplicaOverridesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveReplicaOverridesResponse =>
+      RemoveReplicaOverridesResponse.decode(value),
   },
   /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. It needs cluster version 4. */
   setKeyspaceLimits: {
@@ -8816,8 +9793,15 @@ export interface AdminServer extends UntypedServiceImplementation {
   whyStore: handleUnaryCall<WhyStoreRequest, WhyStoreResponse>;
   /** SetKeyspacePolicy sets the number and location of a keyspace's replicas, or previews the change. */
   setKeyspacePolicy: handleUnaryCall<SetKeyspacePolicyRequest, SetKeyspacePolicyResponse>;
-  /** GetKeyspacePolicy shows a keyspace's policy. */
+  /** GetKeyspacePolicy shows a keyspace's policy, with its ranges. */
   getKeyspacePolicy: handleUnaryCall<GetKeyspacePolicyRequest, GetKeyspacePolicyResponse>;
+  /** ListReplicaOverrides lists the keys whose replicas were changed manually. It needs cluster version 10. */
+  listReplicaOverrides: handleUnaryCall<ListReplicaOverridesRequest, ListReplicaOverridesResponse>;
+  /**
+   * RemoveReplicaOverrides returns keys to the keyspace's policy after manual changes of their replicas. It
+   * needs cluster version 10.
+   */
+  removeReplicaOverrides: handleUnaryCall<RemoveReplicaOverridesRequest, RemoveReplicaOverridesResponse>;
   /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. It needs cluster version 4. */
   setKeyspaceLimits: handleUnaryCall<SetKeyspaceLimitsRequest, SetKeyspaceLimitsResponse>;
   /** GetKeyspaceLimits shows a keyspace's limits and its use of them. */

@@ -542,6 +542,17 @@ export interface StoreSessionResponse {
 /** LeaderRankings covers all keyspaces whose policy has leader rules. It replaces the previous list. */
 export interface LeaderRankings {
   rankings: LeaderRanking[];
+  /** From cluster version 10: the keyspaces in which ranges of keys have leader rules of their own. */
+  ranges: RangeRankings[];
+}
+
+/** RangeRankings takes precedence over the LeaderRanking of its keyspace. */
+export interface RangeRankings {
+  keyspaceId: number;
+  /** Their keyspace_ids are empty. */
+  rankings: LeaderRanking[];
+  /** Assigns one of the rankings to every key. src/model/ranked_spans.ts defines the format. */
+  spans: Uint8Array;
 }
 
 /** LeaderRanking is the order in which stores should lead the shards of some keyspaces. */
@@ -5306,13 +5317,16 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
 };
 
 function createBaseLeaderRankings(): LeaderRankings {
-  return { rankings: [] };
+  return { rankings: [], ranges: [] };
 }
 
 export const LeaderRankings: MessageFns<LeaderRankings> = {
   encode(message: LeaderRankings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.rankings) {
       LeaderRanking.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.ranges) {
+      RangeRankings.encode(v!, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -5338,6 +5352,14 @@ export const LeaderRankings: MessageFns<LeaderRankings> = {
             message.rankings.push(LeaderRanking.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.ranges.push(RangeRankings.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5356,6 +5378,86 @@ export const LeaderRankings: MessageFns<LeaderRankings> = {
   fromPartial(object: DeepPartial<LeaderRankings>): LeaderRankings {
     const message = createBaseLeaderRankings();
     message.rankings = object.rankings?.map((e) => LeaderRanking.fromPartial(e)) || [];
+    message.ranges = object.ranges?.map((e) => RangeRankings.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRangeRankings(): RangeRankings {
+  return { keyspaceId: 0, rankings: [], spans: new Uint8Array(0) };
+}
+
+export const RangeRankings: MessageFns<RangeRankings> = {
+  encode(message: RangeRankings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceId !== 0) {
+      writer.uint32(8).uint32(message.keyspaceId);
+    }
+    for (const v of message.rankings) {
+      LeaderRanking.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.spans.length !== 0) {
+      writer.uint32(26).bytes(message.spans);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RangeRankings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRangeRankings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rankings.push(LeaderRanking.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.spans = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RangeRankings>): RangeRankings {
+    return RangeRankings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RangeRankings>): RangeRankings {
+    const message = createBaseRangeRankings();
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.rankings = object.rankings?.map((e) => LeaderRanking.fromPartial(e)) || [];
+    message.spans = object.spans ?? new Uint8Array(0);
     return message;
   },
 };

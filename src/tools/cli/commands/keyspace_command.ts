@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { Command } from 'commander';
-import type { GetClusterStatusResponse, PlacementPolicy } from '../../../gen/skerry/v1/admin.js';
+import type { KeyspacePolicy } from '../../../client/index.js';
+import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
@@ -9,6 +10,7 @@ import { type Column, message, enumName, print, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
 import { limitsCommand } from './limits_command.js';
 import { describeMirror, mirrorView } from './mirror_view.js';
+import { overridesCommand } from './overrides_command.js';
 
 function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   return {
@@ -108,7 +110,7 @@ export function keyspaceCommand(): Command {
         await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], columns);
       });
     });
-  const verbs = [create, drop, list, policyCommand(), historyCommand(), limitsCommand()];
+  const verbs = [create, drop, list, policyCommand(), overridesCommand(), historyCommand(), limitsCommand()];
   return noun('keyspace', 'create, list and drop keyspaces, and set their policies, history and limits', verbs);
 }
 
@@ -120,7 +122,9 @@ function policyCommand(): Command {
     .option('--plan', 'change nothing; show what would change')
     .run(async (admin, keyspace: string, flags: { file: string; plan?: boolean }) => {
       const plan = flags.plan ?? false;
-      const changes = await admin.setKeyspacePolicy(keyspace, await readPolicy(flags.file), plan);
+      // The file is the whole policy, so one without ranges removes them.
+      const policy = { ranges: [], ...(await readPolicy(flags.file)) };
+      const changes = await admin.setKeyspacePolicy(keyspace, policy, plan);
       await print({ plan, changes }, changes.length === 0 ? 'nothing to change\n' : `${changes.join('\n')}\n`);
       message(plan ? 'nothing was changed' : `the policy of ${keyspace} is now in effect`);
     });
@@ -138,7 +142,7 @@ function policyCommand(): Command {
 }
 
 /** @throws CommandError with a line per problem */
-async function readPolicy(path: string): Promise<PlacementPolicy> {
+async function readPolicy(path: string): Promise<KeyspacePolicy> {
   const { PolicyError, parsePolicy } = await import('../placement_policy.js');
   const { decodeYaml } = await import('../../../base/config/yaml_text.js');
   let text: string;

@@ -1,4 +1,4 @@
-import { formatKey } from '../../../model/text_form/keys.js';
+import { formatSpan } from '../../../model/range_policy.js';
 import type { ShardStatus } from '../../../gen/skerry/v1/admin.js';
 import { Partitioning, ReplicaRole } from '../../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
@@ -39,20 +39,9 @@ export function shardView(status: ShardStatus) {
   };
 }
 
-/**
- * Formats a range for display: as slots in a hash keyspace if the bounds are whole slots, or else as keys.
- */
 export function rangeText(view: Pick<ShardView, 'partitioning' | 'startKey' | 'endKey'>): string {
-  const start = Buffer.from(view.startKey, 'hex');
-  const end = Buffer.from(view.endKey, 'hex');
-  const isSlot = (key: Buffer): boolean => key.length === 0 || (key.length === 2 && key.readUInt16BE(0) % 4 === 0);
-  if (view.partitioning === 'hash' && isSlot(start) && isSlot(end)) {
-    const first = start.length === 0 ? 0 : start.readUInt16BE(0) >> 2;
-    const last = end.length === 0 ? 16_383 : (end.readUInt16BE(0) >> 2) - 1;
-    return `slots ${first}-${last}`;
-  }
-  const text = (key: Buffer): string => (view.partitioning === 'hash' ? `0x${key.toString('hex')}` : formatKey(key));
-  return `${start.length === 0 ? 'start' : text(start)} to ${end.length === 0 ? 'end' : text(end)}`;
+  const span = { startKey: Buffer.from(view.startKey, 'hex'), endKey: Buffer.from(view.endKey, 'hex') };
+  return formatSpan(span, view.partitioning === 'hash');
 }
 
 function storesWith(view: ShardView, wanted: (role: string) => boolean): string {

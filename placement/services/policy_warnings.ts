@@ -1,0 +1,52 @@
+import { plural } from '../../src/base/plural.js';
+import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
+import { listedIssuesMax } from '../limits.js';
+import { findUnmetRule, namePolicy } from '../planning/rules/shard_policy.js';
+import type { ClusterView } from '../view/cluster_view.js';
+
+/**
+ * Warns of ranges and overrides that are not met yet, and of overrides that lower the number of voters. A
+ * rule that cannot be met also blocks its shards, which is a health issue.
+ */
+export function findPolicyWarnings(view: ClusterView): HealthWarning[] {
+  const unmet: HealthWarning[] = [];
+  const lowered: HealthWarning[] = [];
+  let unmetCount = 0;
+  for (const { keyspaceId, name } of view.state.keyspaces.all()) {
+    const totals = view.census.keyspace(keyspaceId);
+    unmetCount += totals.unmet.size;
+    for (const shardIds of totals.unmet.values()) {
+      if (unmet.length === listedIssuesMax) break;
+      const [shardId = 0] = shardIds;
+      const policy = describeUnmet(view, shardId);
+      if (policy === null) continue;
+      const shards = `${plural(shardIds.size, 'shard does', 'shards do')} not meet the policy of ${policy.name} yet`;
+      unmet.push({
+        problem: `${shards} (shard ${shardId}: ${policy.problem})`,
+        command: `skerry shard why ${shardId}`,
+      });
+    }
+    if (totals.lowered > 0 && lowered.length < listedIssuesMax) {
+      lowered.push({
+        problem: `overrides give ${plural(totals.lowered, 'shard')} of keyspace ${name} fewer voters than its policy`,
+        command: `skerry keyspace overrides list ${name}`,
+      });
+    }
+  }
+  if (unmet.length === listedIssuesMax && unmetCount > listedIssuesMax) {
+    const problem = `${plural(unmetCount - listedIssuesMax, 'more range does', 'more ranges do')} not meet the policy yet`;
+    unmet.push({ problem, command: 'skerry operator list' });
+  }
+  return [...unmet, ...lowered];
+}
+
+/** Returns null if the shard meets its policy, which the census may not have noticed yet. */
+export function describeUnmet(view: ClusterView, shardId: number): { name: string; problem: string } | null {
+  const shard = view.state.shards.get(shardId);
+  if (shard === undefined) return null;
+  const policy = view.policyOf(shard);
+  const problem = findUnmetRule(view.state, shard, policy, view.findLeader(shardId)?.leaderStoreId ?? 0);
+  return problem === null
+    ? null
+    : { name: namePolicy(policy, view.state.keyspaces.find(shard.keyspaceId).name), problem };
+}
