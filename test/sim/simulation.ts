@@ -16,6 +16,7 @@ import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.
 import { PlacementLoss } from './placement_loss.js';
 import type { FaultName } from './plan.js';
 import { ExpiringKeys } from './expiring.js';
+import { RangeRules } from './range_rules.js';
 import { RaftOracle } from './raft_oracle.js';
 import { SimClock } from './sim_clock.js';
 import { checkCover, ShardOracle } from './shard_oracle.js';
@@ -43,6 +44,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
  *                         the members also get the same faults as other machines
  *   placement_loss.ts     loses and recovers placement on request, and checks that ids are unique
+ *   range_rules.ts        changes policies, ranges and replicas, and checks the replicas of every key
  *   workload.ts           the key-value clients and their history
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
@@ -151,6 +153,7 @@ class Simulation {
   /** Each generation of the placement group has its own log. The key is its transport id. */
   readonly #placementRaft = new Map<number, RaftOracle>();
   readonly #placementLoss: PlacementLoss;
+  readonly #rangeRules: RangeRules;
   readonly #shards = new ShardOracle();
   readonly #steps: number;
   readonly #hash = createHash('sha256');
@@ -175,6 +178,7 @@ class Simulation {
     this.#transactors = new Transactors(this.#cluster.environment, plan);
     this.#clocks = new ClockFaults(this.#cluster, plan);
     this.#expiring = new ExpiringKeys(this.#cluster, plan, this.#clocks);
+    this.#rangeRules = new RangeRules(this.#cluster, plan, seed, options.focus === undefined);
     this.#lockers = new Lockers(this.#cluster.environment, plan);
     this.#historyReaders = new HistoryReaders(this.#cluster.environment, plan);
     this.#boundedReaders = new BoundedReaders(this.#cluster, plan);
@@ -200,6 +204,7 @@ class Simulation {
     this.#transactors.start();
     this.#expiring.start();
     this.#lockers.start();
+    this.#rangeRules.start();
     this.#redis.start();
     this.#boundedReaders.start();
     for (let step = 0; step < this.#steps; step++) {
@@ -280,6 +285,7 @@ class Simulation {
     this.#redis.stop();
     this.#boundedReaders.stop();
     this.#historyReaders.stop();
+    await this.#rangeRules.finish(() => this.#observe(false));
     const until = this.#clock.nowMs + convergenceMs;
     for (;;) {
       const workload = this.#workload;

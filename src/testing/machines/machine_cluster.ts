@@ -86,9 +86,9 @@ export class MachineCluster {
     }
   }
 
-  admin(token = this.environment.token): Promise<AdminClient> {
+  admin(token = this.environment.token, waitMs?: number): Promise<AdminClient> {
     const dial = this.net.rpc.dial('admin', this.adminRuntime);
-    return AdminClient.connect({ placement: this.placementSeeds(), runtime: this.adminRuntime, dial, token });
+    return AdminClient.connect({ placement: this.placementSeeds(), runtime: this.adminRuntime, dial, token, waitMs });
   }
 
   running(): { readonly machine: StoreMachine; readonly store: Store }[] {
