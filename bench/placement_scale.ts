@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AdminService } from '../src/gen/skerry/v1/admin.js';
+import { plainRules } from '../placement/planning/rules/placement_rules.js';
+import { encodeRanges } from '../src/client/keyspace_policy.js';
+import { AdminService, type SetKeyspacePolicyRequest } from '../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../src/gen/skerry/v1/dashboard.js';
 import { DebugService } from '../src/gen/skerry/v1/debug.js';
 import { Partitioning } from '../src/gen/skerry/v1/meta.js';
@@ -7,7 +9,7 @@ import type { TypedError } from '../src/model/wire_errors.js';
 import type { RpcMethod } from '../src/net/rpc/channel.js';
 import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
 import { LargeCluster } from './support/large_cluster/large_cluster.js';
-import { clusterId } from './support/large_cluster/layout.js';
+import { clusterId, keyAt } from './support/large_cluster/layout.js';
 import { runtime } from './support/large_cluster/modelled_store.js';
 import { rssBytes } from './support/process_meters.js';
 import { computeSpread } from './support/report.js';
@@ -19,6 +21,7 @@ const specs = {
   shards: { kind: 'integer', about: 'shards in the cluster', default: 1_000_000, min: 1, max: 5_000_000 },
   keyspaces: { kind: 'integer', about: 'keyspaces of equal size', default: 1, min: 1, max: 10_000 },
   'rate-limit': { kind: 'integer', about: 'the limit of each keyspace, or 0', default: 0, min: 0, max: 1e9 },
+  ranges: { kind: 'integer', about: 'ranges in the policy of the first keyspace', default: 0, min: 0, max: 10_000 },
   members: { kind: 'integer', about: 'members; with several, the leader is killed', default: 1, min: 1, max: 5 },
   seconds: { kind: 'integer', about: 'the duration of the idle phase', default: 10, min: 1, max: 3_600 },
 } as const;
@@ -82,17 +85,26 @@ export const run = workload('placement_scale', specs, async (options, report) =>
     throw new Error('the cluster did not become healthy');
   };
   const look = (page: string) => () =>
-    call(cluster, DashboardService.look, { page, about: { store: '1', at: `${Math.random()}` } });
+    call(cluster, DashboardService.look, {
+      page,
+      about: { store: '1', ...(page === 'keyspace' && { keyspace: 'tenant-1' }), at: `${Math.random()}` },
+    });
 
   await phase('start', () => cluster.start({ stores, shards, keyspaces, rateLimit: options['rate-limit'] }, members));
   for (const store of cluster.stores) store.start();
   await phase('first reports', () => untilHealthy(1));
+  const policy = buildPolicy(options.ranges, Math.ceil(shards / keyspaces));
+  await phase('a policy is set', async () => {
+    await call(cluster, AdminService.setKeyspacePolicy, { keyspace: 'tenant-1', ...policy });
+    await untilHealthy(1);
+  });
+  await request('the policy is read', () => call(cluster, AdminService.getKeyspacePolicy, { keyspace: 'tenant-1' }));
   await phase('timers', () => sleep(1_000 * seconds));
   await request('/metrics', scrape);
   await request('health', () => call(cluster, AdminService.getClusterStatus, {}));
   await request('a page of shard list', () => call(cluster, AdminService.listShards, { afterShardId: 2 * shards }));
   await request('the metrics of a debug bundle', () => call(cluster, DebugService.inspect, {}));
-  for (const page of ['overview', 'store', 'keyspaces']) await request(`dashboard: ${page}`, look(page));
+  for (const page of ['overview', 'store', 'keyspaces', 'keyspace']) await request(`dashboard: ${page}`, look(page));
   await phase('dashboard: keys', look('keys'));
   report.add('leader', { 'resident MiB': rssBytes(cluster.leader.child.pid ?? 0) / 2 ** 20 });
   if (members > 1) {
@@ -108,6 +120,23 @@ export const run = workload('placement_scale', specs, async (options, report) =>
   const created = { name: 'new', partitioning: Partitioning.HASH, shards: 1_024 };
   await phase('a keyspace of 1,024 shards is created', () => call(cluster, AdminService.createKeyspace, created));
 });
+
+/**
+ * Returns a policy that the shards already meet, because modelled stores carry out no commands. Each range is
+ * one or more whole shards. The ranges have 20 different sets of rules, which include leader preferences.
+ */
+function buildPolicy(count: number, shards: number): Pick<SetKeyspacePolicyRequest, 'policy' | 'ranges'> {
+  const width = Math.floor(shards / (2 * count + 1));
+  if (width === 0) throw new UsageError('the first keyspace needs more than two shards for each of --ranges');
+  const zones = (variant: number) => [{ key: 'zone', values: ['z0', 'z1', 'z2', 'z3', 'z4', `spare-${variant}`] }];
+  const ranges = Array.from({ length: count }, (_, at) => ({
+    start: keyAt((2 * at + 1) * width),
+    end: keyAt((2 * at + 2) * width),
+    votersOn: zones(at % 20),
+    leaderOn: zones(at % 4),
+  }));
+  return { policy: plainRules(3), ranges: encodeRanges(ranges) };
+}
 
 async function call<Request extends object, Reply extends { error: TypedError | undefined }>(
   cluster: LargeCluster,

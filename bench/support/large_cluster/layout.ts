@@ -9,6 +9,11 @@ export interface Shape {
 
 export const clusterId = 7;
 
+/** The first key of the shard at a position of its keyspace. */
+export function keyAt(position: number): string {
+  return `users/${String(position).padStart(12, '0')}`;
+}
+
 /** Writes protobuf fields. The generated encoders are too slow to prepare millions of messages. */
 class Writer {
   readonly #bytes = Buffer.allocUnsafe(1 << 24);
@@ -36,7 +41,7 @@ class Writer {
   }
 
   key(field: number, position: number): void {
-    const key = `users/${String(position).padStart(12, '0')}`;
+    const key = keyAt(position);
     this.nested(field, () => void (this.#at += this.#bytes.write(key, this.#at, 'latin1')));
   }
 
