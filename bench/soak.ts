@@ -47,7 +47,7 @@ export const run = workload('soak', specs, async (options, report) => {
   await using cluster = await BenchCluster.start({ stores: options.stores });
   // Add a store that replicas can move to.
   if (options.changes > 0) await cluster.local.addStore();
-  await cluster.createKeyspace({ shards: options.shards });
+  await cluster.createKeyspace({ shards: options.shards, replicas: Math.min(3, options.stores) });
   const client = await cluster.connect();
   const prng = new Prng(1);
   const value = randomBytes(options.value);

@@ -42,7 +42,7 @@ export class BenchCluster implements AsyncDisposable {
   }
 
   /** Creates the keyspace and waits until every shard has had a leader. */
-  async createKeyspace(options: Pick<CreateKeyspaceOptions, 'shards' | 'splitKeys'>): Promise<void> {
+  async createKeyspace(options: Pick<CreateKeyspaceOptions, 'shards' | 'splitKeys' | 'replicas'>): Promise<void> {
     const startMs = performance.now();
     const { initialShards } = await this.local.withAdmin((admin) =>
       admin.createKeyspace(keyspace, { ...options, wait: true }),
