@@ -326,7 +326,7 @@ export const expiryLagMsMax = 2_000;
  * long TTL is visited twice, and the rest of the factor shrinks the backlog.
  */
 export const expiryCatchUpFactor = 3;
-/** The rows of the largest such page. A store applies fewer writes than this between two pages. */
+/** The rows of the largest such page. It bounds the time for which a page occupies the event loop. */
 export const expiryCatchUpRowsMax = 16_384;
 /**
  * An entry's index rows are spaced by about its TTL divided by this number. More index rows use more disk

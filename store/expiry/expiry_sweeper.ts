@@ -12,7 +12,8 @@ import {
 import { nextStart } from '../../src/storage/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
-import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
+import { prefetchKeysMax } from '../../src/consensus/host/limits.js';
+import { type Overlay, overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
 import { readExpiresAtMs, isExpired } from '../../src/net/wire/row_codec.js';
 import {
@@ -151,7 +152,7 @@ export class ExpirySweeper {
 
   /** Returns whether any of the index rows was deleted. */
   async #processDue(due: readonly DueEntry[]): Promise<boolean> {
-    const { runtime, replicas } = this.#options;
+    const { replicas } = this.#options;
     const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
     for (const { key, name } of due) {
       const machine = this.#findMachine(key);
@@ -161,8 +162,7 @@ export class ExpirySweeper {
       keys.add(name);
     }
     try {
-      const keys = due.map(({ key }) => key);
-      const rows = await readHeads({ engine: replicas.engine, runtime }, keys, fetchBytesMax);
+      const rows = await this.#readHeads(due.map(({ key }) => key));
       const batch = replicas.engine.newBatch();
       batch.keep = false;
       for (const one of due) {
@@ -176,6 +176,17 @@ export class ExpirySweeper {
     } finally {
       for (const keys of unchanged.values()) keys.close();
     }
+  }
+
+  /** Reads the parts of a large page concurrently, because each round trip waits behind the writes. */
+  async #readHeads(keys: readonly Buffer[]): Promise<Overlay> {
+    const source = { engine: this.#options.replicas.engine, runtime: this.#options.runtime };
+    const parts: Promise<Overlay>[] = [];
+    for (let at = 0; at < keys.length; at += prefetchKeysMax)
+      parts.push(readHeads(source, keys.slice(at, at + prefetchKeysMax), fetchBytesMax));
+    const [rows = new Map<string, Buffer | null>(), ...others] = await Promise.all(parts);
+    for (const other of others) for (const [name, row] of other) rows.set(name, row);
+    return rows;
   }
 
   /** Returns whether the entry is removed. */
