@@ -58,7 +58,7 @@ interface DueEntry {
  *
  * The backlog sets the pace. Normally the pages are small, with a pause after each. Once the rows are
  * overdue, there are no pauses, and each page has more rows than writes have added since the previous one.
- * The removal thus outruns any rate of writes, however long a page waits for the event loop and the engine.
+ * The removal thus outruns the writes until its pages reach their limit, as they do on a saturated store.
  * Without such writes the pages stay small, so a million entries expiring together do not delay requests.
  *
  * While nothing is due, a check only compares two numbers.
