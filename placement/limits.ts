@@ -490,6 +490,8 @@ export const snapshotChunkBytesMax = 512 * 1024;
 export const descriptorBacklogMax = 1 << 20;
 /** The pause between attempts to subscribe to the leader's routes, in milliseconds. */
 export const leaderSubscriptionRetryMs = 500;
+/** The interval at which a follower forgets the leaders of deleted shards, in milliseconds. */
+export const deletedLeadersCheckMs = 60_000;
 /** The pause before a new leader retries its ReadIndex or its initialization, in milliseconds. */
 export const leaderInitRetryMs = 200;
 /** How long a request waits for a leader to be known, and for stores to report, in milliseconds. */

@@ -162,7 +162,7 @@ export class PlacementMember {
     this.#leaderSubscription = new LeaderSubscription({
       ...options,
       leaders: this.leaders,
-      clusterId: () => machine.state.clusterId,
+      state: () => machine.state,
       routeChanged: (shardId) => this.#routeChanged(shardId),
     });
     this.#removalWatch = new RemovalWatch({

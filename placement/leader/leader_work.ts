@@ -221,18 +221,10 @@ export class LeaderWork {
     tasks.every(slowCheckMs, () => this.#checkSlowStores());
     tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.scheduleInSteps(() => this.#beginPlanning()));
     tasks.every(allowanceIntervalMs, () => this.#updateAllowances());
-    tasks.start(this.#forgetDeletedLeaders());
-  }
-
-  /** The mirror of the previous leader reported new shard leaders, but not deleted shards. */
-  *#forgetDeletedLeaders(): Steps {
-    const { view } = this;
-    for (const shardId of view.leaders.shardIds()) {
-      // A shard that has reported since may be on its way into the state.
-      if (view.state.shards.get(shardId) === undefined && view.status(shardId) === undefined)
-        view.leaders.forget(shardId);
-      yield 1;
-    }
+    // A shard that has reported since the election may be on its way into the state.
+    const isDeleted = (id: number): boolean =>
+      this.view.state.shards.get(id) === undefined && this.view.status(id) === undefined;
+    tasks.start(this.view.leaders.forgetDeleted(isDeleted));
   }
 
   /** Whether enough ids for an operator on the shard are available. If not, requests more. */

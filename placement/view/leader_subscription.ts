@@ -3,15 +3,17 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { LeaderTable } from './leader_table.js';
-import { leaderSubscriptionRetryMs } from '../limits.js';
+import { deletedLeadersCheckMs, leaderSubscriptionRetryMs } from '../limits.js';
 import type { MemberConnections } from '../members/member_connections.js';
+import { PacedWork } from '../paced_work.js';
+import type { ClusterState } from '../state/cluster_state.js';
 
 export interface LeaderSubscriptionOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly connections: MemberConnections;
   readonly leaders: LeaderTable;
-  readonly clusterId: () => number;
+  readonly state: () => ClusterState;
   readonly routeChanged: (shardId: number) => void;
 }
 
@@ -25,6 +27,7 @@ export class LeaderSubscription {
   #followed = 0;
   #stream: RpcStream<never> | null = null;
   #retry: TimerHandle | null = null;
+  #cleanup: TimerHandle | null = null;
 
   constructor(options: LeaderSubscriptionOptions) {
     this.#options = options;
@@ -35,7 +38,17 @@ export class LeaderSubscription {
     if (memberId === this.#followed) return;
     this.#followed = memberId;
     this.#drop();
-    if (memberId !== 0) this.#subscribe();
+    this.#cleanup?.cancel();
+    if (memberId === 0) return;
+    this.#cleanup = this.#options.runtime.every(deletedLeadersCheckMs, () => this.#forgetDeleted());
+    this.#subscribe();
+  }
+
+  #forgetDeleted(): void {
+    const { runtime, leaders, state } = this.#options;
+    if (leaders.size <= state().shards.size) return;
+    const isDeleted = (shardId: number): boolean => this.#followed !== 0 && state().shards.get(shardId) === undefined;
+    new PacedWork(runtime).start(leaders.forgetDeleted(isDeleted));
   }
 
   #drop(): void {
@@ -47,8 +60,8 @@ export class LeaderSubscription {
   }
 
   #subscribe(): void {
-    const { connections, clusterId, runtime, logger } = this.#options;
-    const id = clusterId();
+    const { connections, state, runtime, logger } = this.#options;
+    const id = state().clusterId;
     // There are no routes before the cluster has an id.
     if (id === 0) {
       this.#scheduleSubscribe();

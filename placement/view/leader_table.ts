@@ -1,3 +1,4 @@
+import type { Steps } from '../paced_work.js';
 import { IdMap } from '../state/id_map.js';
 
 /** The leader of a shard, as its store or the placement leader reported it. */
@@ -56,8 +57,16 @@ export class LeaderTable {
     this.#byShard.delete(shardId);
   }
 
-  shardIds(): IterableIterator<number> {
-    return this.#byShard.keys();
+  get size(): number {
+    return this.#byShard.size;
+  }
+
+  /** A follower learns new leaders from the placement leader's routes, which do not report deleted shards. */
+  *forgetDeleted(isDeleted: (shardId: number) => boolean): Steps {
+    for (const shardId of this.#byShard.keys()) {
+      if (isDeleted(shardId)) this.forget(shardId);
+      yield 1;
+    }
   }
 
   #link(shardId: number, storeId: number): void {

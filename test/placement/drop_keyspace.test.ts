@@ -4,6 +4,7 @@ import type { AdminClient } from '../../src/client/index.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { dataRange } from '../../src/storage/keys.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { deletedLeadersCheckMs } from '../../placement/limits.js';
 import { SimCluster } from '../sim/cluster.js';
 import { planOf } from '../sim/plan.js';
 import { keyspaceName } from '../sim/workload.js';
@@ -159,4 +160,13 @@ t.test('a replica without its first snapshot is removed although the leader chan
   cluster.placements.find(({ member }) => member === leader)?.kill();
   await stage.untilGone(keyspaceId);
   t.equal(arriving.machine(shardId), undefined);
+});
+
+t.test('the followers forget the leaders of the shards of a dropped keyspace', async (t) => {
+  const { clock, cluster, admin } = await Stage.begin(3);
+  const countLeaders = (): number[] => cluster.placements.map(({ member }) => must(member, 'a member').leaders.size);
+  await clock.until(() => countLeaders().every((count) => count === 3), 'every member knows the leaders');
+  await clock.resolve(admin.dropKeyspace(keyspaceName));
+  await clock.advance(deletedLeadersCheckMs);
+  t.strictSame(countLeaders(), [0, 0, 0]);
 });
