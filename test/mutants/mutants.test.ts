@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { assertMatch } from '../support/assertions.js';
 import { applyEdit } from './mutant.js';
+import { patches } from '../sim/ageing/load_hook.js';
 import { simMutants } from '../sim/mutants/mutants.js';
 import { mutants } from './table.js';
 
@@ -24,6 +25,13 @@ void t.test('the search text of every simulator mutant occurs exactly once in it
     if ('problem' in result) t.fail(`${mutant.name}: ${result.problem} (adapt test/sim/mutants to the new source)`);
     else t.not(mutant.find, mutant.replace, mutant.name);
   }
+  t.end();
+});
+
+void t.test('the text of every limit and counter that the simulator changes occurs in its compiled file', (t) => {
+  const isStale = ({ file, find }: (typeof patches)[number]): boolean =>
+    !readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8').includes(find);
+  t.strictSame(patches.filter(isStale), [], 'adapt test/sim/ageing to the new source');
   t.end();
 });
 

@@ -167,6 +167,8 @@ t.test('the followers forget the leaders of the shards of a dropped keyspace', a
   const countLeaders = (): number[] => cluster.placements.map(({ member }) => must(member, 'a member').leaders.size);
   await clock.until(() => countLeaders().every((count) => count === 3), 'every member knows the leaders');
   await clock.resolve(admin.dropKeyspace(keyspaceName));
+  // Only placement's time matters here, and idle stores would take most of the work.
+  for (const machine of cluster.stores) machine.kill();
   await clock.advance(deletedLeadersCheckMs);
   t.strictSame(countLeaders(), [0, 0, 0]);
 });

@@ -88,8 +88,9 @@ export class ClockFaults {
    */
   get slackMs(): number {
     const { clockDrift, clockFault } = this.#plan;
+    const { nowMs, skippedMs } = this.#cluster.clock;
     const rate = 2 * clockDrift + (clockFault === 'smallSteps' ? slewRate : 0);
-    return clockAgreementMs + sampleDelayMs + rate * this.#cluster.clock.nowMs;
+    return clockAgreementMs + sampleDelayMs + rate * (nowMs - skippedMs);
   }
 
   /** No shard's time is ahead of the true time, and every verified store knows the true time. */

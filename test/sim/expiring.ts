@@ -3,7 +3,13 @@ import { Prng } from '../../src/base/prng.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
-import { dataRange, ttlIndexRange, ttlIndexEndSecond } from '../../src/storage/keys.js';
+import {
+  dataRange,
+  readKeyspaceId,
+  ttlIndexRange,
+  ttlIndexEndSecond,
+  ttlKeyToDataKey,
+} from '../../src/storage/keys.js';
 import { type DecodedRow, mayExpire } from '../../src/net/wire/row_codec.js';
 import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
@@ -94,16 +100,22 @@ export class ExpiringKeys {
     }
   }
 
+  /** The entries of other keyspaces live longer, and are left to the audit. */
   #leftover(): string | null {
+    const ownId = this.#cluster.shards()[0]?.keyspaceId;
     for (const { machine, store } of this.#cluster.running()) {
       cacheOf(store.replicas.engine).writeHeld();
-      const count = (range: { start: Buffer; end: Buffer }, isLeft: (row: Buffer) => boolean): number =>
+      const count = (range: { start: Buffer; end: Buffer }, isLeft: (row: Buffer, key: Buffer) => boolean): number =>
         machine.engine.contents
           .page({ ...range, limit: 1_000_000, maxBytes: 2 ** 30, reverse: false })
-          .rows.filter(({ value }) => isLeft(value)).length;
-      const hints = count(ttlIndexRange(0, ttlIndexEndSecond), () => true);
+          .rows.filter(({ key, value }) => isLeft(value, key)).length;
+      const hints = count(
+        ttlIndexRange(0, ttlIndexEndSecond),
+        (_, key) => readKeyspaceId(ttlKeyToDataKey(key)) === ownId,
+      );
       if (hints > 0) return `${machine.name} has ${hints} hints`;
       for (const { shard } of store.replicas.machines()) {
+        if (shard.keyspaceId !== ownId) continue;
         const rows = count(dataRange(shard.keyspaceId, shard.startKey, shard.endKey), mayExpire);
         if (rows > 0) return `${machine.name} has ${rows} entries of shard ${shard.shardId}`;
       }

@@ -1,3 +1,4 @@
+import { type AgePlan, young } from './ageing/age_plan.js';
 import { type FaultName, type Plan, type PlanChange, planOf } from './plan.js';
 
 /**
@@ -8,6 +9,8 @@ interface Focus {
   readonly plan: Partial<Plan>;
   /** The probability of each fault per step. The other faults do not occur. */
   readonly rates: Partial<Plan['rates']>;
+  /** Changes the seed's own plan for ageing. Without it, the cluster is young. */
+  readonly age?: Partial<AgePlan>;
 }
 
 const partitions = { degradeNetwork: 0.1, isolate: 0.05, cutOneWay: 0.05, cutPair: 0.03, heal: 0.06 };
@@ -62,6 +65,22 @@ const focuses = {
       stepClock: 0.1,
     },
   },
+  /** The limits, counters and further workloads of the seed, among few other clients. */
+  age: { plan: { clients: 1, concurrency: 1 }, rates: { ...failovers, ...reshaping, powerCut: 0.02 }, age: {} },
+  /** Stores miss merges and drops, and get replicas again when they return. */
+  absences: {
+    plan: { stores: 4, shards: 4, placements: 1, clients: 1, concurrency: 1, isOrdered: false },
+    rates: { split: 0.03, merge: 0.2, moveReplica: 0.3, killPlacementLeader: 0.02 },
+    age: {
+      absenceRate: 0.2,
+      limits: { mergedShardsMax: 1, droppedBatchesRememberedMax: 1 },
+      dropsKeyspaces: true,
+      hasShortLivedClients: false,
+      hasQueues: false,
+      hasLeases: false,
+      usesGateway: false,
+    },
+  },
   locks: { plan: { lockers: 4, stores: 3, shards: 1, clockDrift: 0 }, rates: { heal: 0.02 } },
 } satisfies Record<string, Focus>;
 
@@ -85,13 +104,16 @@ export interface FocusedChange extends PlanChange {
 export function focusedPlanOf(seed: number, change: FocusedChange): Plan {
   const plan = planOf(seed, change);
   if (change.focus === undefined) return plan;
-  const focused = applyFocus(plan, focuses[change.focus]);
+  const focused = applyFocus(plan, focuses[change.focus], seed);
   return { ...focused, stores: change.stores ?? focused.stores, shards: change.shards ?? focused.shards };
 }
 
-function applyFocus(plan: Plan, focus: Focus): Plan {
+function applyFocus(plan: Plan, focus: Focus, seed: number): Plan {
   const rates = { ...plan.rates };
   for (const fault of Object.keys(rates) as FaultName[]) rates[fault] = focus.rates[fault] ?? 0;
   const clockFault = rates.stepClock === 0 ? 'none' : plan.clockFault;
-  return { ...plan, ...noOptionalClients, clockFault, ...focus.plan, rates };
+  // In some young clusters, clients fetch routes on demand and evict them all the time.
+  const limits = seed % 5 === 1 && seed > 1 ? { listedShardsMax: 1, cachedRoutesMax: 1 } : {};
+  const age = focus.age === undefined ? { ...young, limits } : { ...plan.age, ...focus.age };
+  return { ...plan, ...noOptionalClients, clockFault, ...focus.plan, rates, age };
 }

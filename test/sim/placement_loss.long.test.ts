@@ -1,5 +1,7 @@
 import t from 'tap';
-import { simulate } from './simulation.js';
+import './ageing/instruments.js';
+
+const { simulate } = await import('./simulation.js');
 
 t.test('after the loss of placement disks, ids stay unique and the shards cover the keyspace', async (t) => {
   for (const seed of [2, 8, 14]) {

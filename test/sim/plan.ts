@@ -1,4 +1,5 @@
 import { Prng } from '../../src/base/prng.js';
+import { type AgePlan, drawAge, withoutInstruments, young } from './ageing/age_plan.js';
 
 /**
  * Everything that a seed decides before the run begins: the shape of the cluster, and how often each fault
@@ -65,6 +66,7 @@ export interface Plan {
   /** The number of clients that read with a staleness bound. */
   readonly boundedReaders: number;
   readonly boundedSeed: number;
+  readonly age: AgePlan;
 }
 
 /**
@@ -176,6 +178,8 @@ export interface PlanChange {
   readonly stores?: number;
   readonly shards?: number;
   readonly placementLosses?: number;
+  /** The names of small limits and old counters that keep their normal values, separated by commas. */
+  readonly without?: string;
 }
 
 export function planOf(seed: number, change: PlanChange = {}): Plan {
@@ -262,5 +266,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     historySeed: history.nextU32(),
     boundedReaders: bounded.chance(0.4) ? bounded.int(1, 2) : 0,
     boundedSeed: bounded.nextU32(),
+    // A recovery keeps the replicas of keyspaces that it does not know, which the audit would find.
+    age: placementLosses > 0 ? young : withoutInstruments(drawAge(seed), change.without?.split(',') ?? []),
   };
 }

@@ -1,9 +1,12 @@
 import t from 'tap';
+import './ageing/instruments.js';
 import { markNames, scenarioOfMark } from './marks.js';
 import { regressions } from './mutants/regressions.js';
 import { toArguments } from './run_arguments.js';
-import { type ScenarioName, scenarioNames } from './scenarios/scenarios.js';
-import { simulate } from './simulation.js';
+import type { ScenarioName } from './scenarios/scenarios.js';
+
+const { scenarioNames } = await import('./scenarios/scenarios.js');
+const { simulate } = await import('./simulation.js');
 
 const [first = 1, last = first] = (process.env['SEEDS'] ?? '1').split('..').map(Number);
 const selected = process.env['SCENARIO'];

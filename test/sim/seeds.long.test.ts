@@ -1,5 +1,8 @@
 import t from 'tap';
-import { type Run, simulate } from './simulation.js';
+import './ageing/instruments.js';
+import type { Run } from './simulation.js';
+
+const { simulate } = await import('./simulation.js');
 
 const focusedRuns: readonly Run[] = [
   { seed: 3, focus: 'disks', steps: 120 },

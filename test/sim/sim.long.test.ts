@@ -1,5 +1,7 @@
 import t from 'tap';
-import { simulate } from './simulation.js';
+import './ageing/instruments.js';
+
+const { simulate } = await import('./simulation.js');
 
 t.test('short runs pass, and a trace depends only on its seed', async (t) => {
   const first = await simulate(5, { steps: 40 });

@@ -5,6 +5,20 @@ import { VirtualClock } from '../../src/testing/simulated/virtual_runtime.js';
  * waits for real I/O, and yielding per event would take a quarter of its time.
  */
 export class SimClock extends VirtualClock {
+  /** The virtual time without the skipped periods. */
+  get livedMs(): number {
+    return this.nowMs - this.skippedMs;
+  }
+
+  /**
+   * Lets time pass while all processes and the network stand still, which costs nothing. The timers that
+   * become due fire in the next advance().
+   */
+  skip(ms: number): void {
+    this.now += ms;
+    this.skippedMs += ms;
+  }
+
   override async advance(ms: number): Promise<void> {
     await super.drainMicrotasks();
     await super.advance(ms);

@@ -11,6 +11,8 @@ import { ClockFaults } from './clock_faults.js';
 import { chooseScenario, runScenario, type ScenarioName } from './scenarios/scenarios.js';
 import { SimCluster } from './cluster.js';
 import { type FocusedChange, focusedPlanOf } from './focus.js';
+import { Ageing } from './ageing/ageing.js';
+import { applyInstruments } from './ageing/instruments.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
 import { PlacementLoss } from './placement_loss.js';
@@ -53,6 +55,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   bounded_readers.ts    clients that check the staleness bound of their reads
  *   lockers.ts            clients that compete for a lock
  *   redis_frontends.ts    the stores' Redis frontends
+ *   ageing/               small limits, old counters, long pauses, further workloads and the final audit
  *   scenarios/            scripted combinations of faults at the end of a run
  *   raft_oracle.ts, shard_oracle.ts
  *                         the invariants that must always hold
@@ -121,6 +124,7 @@ const convergenceMs = 90_000;
 const shardCheckSteps = 10;
 
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
+  const restoreProduct = applyInstruments(focusedPlanOf(seed, options).age);
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;
   observeMarks((name) => simulation.noteMark(name));
@@ -130,6 +134,7 @@ export async function simulate(seed: number, options: SimulationOptions = {}): P
     failure = { kind: classifyFailure(error), problem: inspect(error) };
   }
   observeMarks(null);
+  restoreProduct();
   return simulation.outcome(failure);
 }
 
@@ -148,6 +153,7 @@ class Simulation {
   readonly #boundedReaders: BoundedReaders;
   readonly #redis: RedisFrontends;
   readonly #faults: Faults;
+  readonly #ageing: Ageing;
   readonly #clocks: ClockFaults;
   readonly #storeRaft = new RaftOracle();
   /** Each generation of the placement group has its own log. The key is its transport id. */
@@ -169,6 +175,7 @@ class Simulation {
     this.#prng = new Prng(seed);
     const plan = focusedPlanOf(seed, options);
     this.#steps = plan.steps;
+    this.#clock.wallOriginMs = plan.age.wallOriginMs ?? this.#clock.wallOriginMs;
     this.#cluster = new SimCluster(this.#clock, plan, this.#prng.nextU32(), {
       log: (event) => this.#note(event),
       unexpected: (error) => (this.#broken ??= error),
@@ -185,6 +192,7 @@ class Simulation {
     this.#redis = new RedisFrontends(this.#cluster, plan);
     this.#faults = new Faults(this.#cluster, plan, this.#workload, this.#clocks, new Prng(this.#prng.nextU32()));
     this.#placementLoss = new PlacementLoss(this.#cluster, plan);
+    this.#ageing = new Ageing(this.#cluster, this.#clock, plan);
     this.#note(`plan ${JSON.stringify(plan)}`);
   }
 
@@ -193,10 +201,8 @@ class Simulation {
     await this.#cluster.begin(keyspaceOf(focusedPlanOf(this.#seed, this.#options)));
     // The other seeds verify that nothing depends on authentication.
     if (this.#seed % 4 === 3) await this.#cluster.requireAccess();
-    // Clients then fetch routes on demand, and evict them all the time.
-    if (this.#seed % 5 === 1 && this.#seed > 1)
-      this.#cluster.environment.routeLimits = { listedShards: 1, cachedRoutes: 1 };
     await this.#historyReaders.begin();
+    await this.#ageing.start();
     await this.#faults.begin();
     this.#historyReaders.start();
     this.#workload.start();
@@ -209,6 +215,7 @@ class Simulation {
     this.#boundedReaders.start();
     for (let step = 0; step < this.#steps; step++) {
       this.#faults.step();
+      this.#ageing.step();
       this.#placementLoss.step(step);
       await this.#clock.advance(this.#prng.int(5, 150));
       this.#observe(step % shardCheckSteps === 0);
@@ -217,6 +224,7 @@ class Simulation {
     await this.#converge();
     await this.#verify();
     this.#clocks.observe();
+    await this.#ageing.audit(() => this.#observe(true));
     const { focus, scenario = focus === undefined ? chooseScenario(this.#seed) : undefined } = this.#options;
     this.#scenarioMarks = new Set();
     if (scenario !== undefined) await runScenario(this.#cluster, scenario, this.#seed, this.#scenarioMarks);
@@ -230,7 +238,7 @@ class Simulation {
 
   outcome(failure: Outcome['failure']): Outcome {
     const { counts, codes } = this.#workload;
-    let faults = 0;
+    let { faults } = this.#ageing;
     for (const count of this.#faults.counts.values()) faults += count;
     return {
       seed: this.#seed,
@@ -244,7 +252,7 @@ class Simulation {
         compared: this.#shards.compared,
         transactions: this.#transactors.committed + this.#redis.committed,
         placementRecoveries: this.#cluster.placementRecoveries,
-        virtualMs: this.#clock.nowMs,
+        virtualMs: this.#clock.livedMs,
       },
       faults: this.#faults.counts,
       codes,
@@ -257,6 +265,7 @@ class Simulation {
   #observe(withRows: boolean): void {
     if (this.#broken !== null) throw this.#broken;
     this.#faults.copies.observe();
+    this.#ageing.observe();
     for (const { machine, store } of this.#cluster.running()) {
       const isOpen = store.access.admit({ identity: anonymous }).error === undefined;
       if (isOpen && this.#cluster.environment.token !== undefined)
@@ -278,6 +287,7 @@ class Simulation {
   async #converge(): Promise<void> {
     // The lock workload injects its own faults.
     this.#lockers.stop();
+    this.#ageing.stop();
     await this.#faults.end();
     this.#workload.stop();
     this.#transactors.stop();
@@ -295,7 +305,7 @@ class Simulation {
       const redis = this.#redis;
       const historyReaders = this.#historyReaders;
       const all = [workload, transactors, expiring, lockers, redis, historyReaders, this.#boundedReaders];
-      const lanes = all.reduce((sum, { running }) => sum + running, 0);
+      const lanes = all.reduce((sum, { running }) => sum + running, this.#ageing.running);
       const problem =
         lanes > 0
           ? `${lanes} lanes of clients run`
@@ -337,6 +347,7 @@ class Simulation {
     await this.#clock.advance(2_000);
     this.#observe(true);
     checkCover(this.#cluster.shards());
+    await this.#ageing.check();
     await this.#transactors.check();
     await this.#expiring.check();
     await this.#lockers.check();

@@ -46,9 +46,11 @@ export class Watchers {
     const reader = new SimClient('reader', firstNumber, this.#around, this.#prng.nextU32());
     const rows = await clock.resolve(reader.connect().then(allRows));
     reader.kill();
-    const until = clock.nowMs + deliveryTimeoutMs;
+    const sinceMs = clock.nowMs;
     for (const watcher of this.#watchers) {
-      while (watcher.difference(rows) !== null && clock.nowMs < until) await clock.advance(100);
+      // With small pages, a slow watcher needs longer. Its remaining changes are finite.
+      const isPatient = (): boolean => clock.nowMs < Math.max(sinceMs, watcher.toldAtMs) + deliveryTimeoutMs;
+      while (watcher.difference(rows) !== null && isPatient()) await clock.advance(100);
       const difference = watcher.difference(rows);
       if (difference !== null) throw new SafetyError(`${watcher.name} was not told of the last state: ${difference}`);
       watcher.kill();
@@ -64,6 +66,7 @@ async function allRows(skerry: SkerryClient): Promise<Map<string, string>> {
 
 class Watcher {
   readonly name: string;
+  toldAtMs = 0;
   readonly #around: MachineEnvironment;
   readonly #client: SimClient;
   /** The watched keys, or null for all keys. */
@@ -108,6 +111,7 @@ class Watcher {
       throw new SafetyError(`${this.name} was told of ${key} at ${change.revision} after ${before}`);
     }
     this.#revisions.set(key, change.revision);
+    this.toldAtMs = this.#around.clock.nowMs;
     if (change.type === 'set') this.#values.set(key, change.value.toString('latin1'));
     else this.#values.delete(key);
     this.#around.log(`${this.name} ${key} ${change.type} ${change.revision}`);

@@ -225,6 +225,7 @@ export class Workload {
 
 /** A client process with its own clock and network address. */
 export class SimClient {
+  static readonly #all = new WeakMap<MachineEnvironment, SimClient[]>();
   readonly name: string;
   readonly number: number;
   readonly prng: Prng;
@@ -240,6 +241,11 @@ export class SimClient {
     this.#around = around;
     this.prng = new Prng(seed);
     this.runtime = new VirtualRuntime(around.clock, this.prng.nextU32(), { rate, offsetMs: 0 });
+    SimClient.#all.set(around, [...(SimClient.#all.get(around) ?? []), this]);
+  }
+
+  static killAll(around: MachineEnvironment): void {
+    for (const client of SimClient.#all.get(around) ?? []) client.kill();
   }
 
   connect(): Promise<SkerryClient> {
@@ -248,22 +254,24 @@ export class SimClient {
 
   /** Retries until it can connect to the cluster. */
   async open<Client>(connect: (options: ConnectOptions) => Promise<Client>): Promise<Client> {
-    const { net } = this.#around;
     for (;;) {
       try {
-        return await connect({
-          placement: this.#around.placementSeeds(),
-          keyspace: keyspaceName,
-          timeoutMs: operationTimeoutMs,
-          runtime: this.runtime,
-          dial: net.rpc.dial(this.name, this.runtime),
-          token: this.#around.token,
-          ...this.#around.routeLimits,
-        });
+        return await connect(this.connectOptions());
       } catch (error) {
         if (!(error instanceof SkerryError) || !error.retryable) throw error;
       }
     }
+  }
+
+  connectOptions(): ConnectOptions {
+    return {
+      placement: this.#around.placementSeeds(),
+      keyspace: keyspaceName,
+      timeoutMs: operationTimeoutMs,
+      runtime: this.runtime,
+      dial: this.#around.net.rpc.dial(this.name, this.runtime),
+      token: this.#around.token,
+    };
   }
 
   pause(ms: number): Promise<void> {

@@ -23,8 +23,6 @@ export interface MachineEnvironment {
   readonly diskBytes?: number | undefined;
   /** The token of all clients, if the cluster requires authentication. */
   token?: string;
-  /** The limits of the clients' route caches, if they differ from the defaults. */
-  routeLimits?: { readonly listedShards: number; readonly cachedRoutes: number };
   /** Records an event in the trace. */
   log(event: string): void;
   /** Reports that a process exited although no injected fault explains it. */
@@ -75,6 +73,8 @@ export abstract class Machine {
   /** If not 0, the id under which the Raft network knows this machine, which is a clone. */
   networkAlias = 0;
   state: 'down' | 'booting' | 'running' = 'down';
+  /** While true, the machine does not boot. */
+  isSwitchedOff = false;
   /** The injected faults that allow the process to exit. */
   readonly expectedFaults = new Set<'failedSync' | 'fullDisk' | 'corruption' | 'joining'>();
   /** The minimum duration of each sync, in ms. */
@@ -100,7 +100,7 @@ export abstract class Machine {
 
   /** Starts the process without waiting for it. The machine handles a failure to start. */
   boot(): void {
-    if (this.state !== 'down') return;
+    if (this.state !== 'down' || this.isSwitchedOff) return;
     this.state = 'booting';
     const { clockDrift, clock } = this.environment;
     const rate = 1 + clockDrift * (2 * this.prng.random() - 1);

@@ -60,8 +60,6 @@ export class PlacementMachine extends Machine {
   wasRemoved = false;
   /** True if a recovery has replaced, or is replacing, this member's group. */
   isLost = false;
-  /** While true, the machine does not boot. */
-  isSwitchedOff = false;
   recovery: Recovery | null = null;
   transportId = firstTransportId;
   /** The generation that a recovery on this machine began. */
@@ -76,10 +74,6 @@ export class PlacementMachine extends Machine {
     { kind: 'placement', format: 1, memberId: 0, directoryId: this.name, takesPart: true, firstDirectories: [] },
     () => Promise.resolve(),
   );
-
-  override boot(): void {
-    if (!this.isSwitchedOff) super.boot();
-  }
 
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
     if (this.recovery !== null) await this.#recover(runtime, this.recovery);

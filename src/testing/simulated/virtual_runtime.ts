@@ -31,6 +31,8 @@ export class VirtualClock {
   protected immediates: (() => void)[] = [];
   /** The wall time at virtual time 0, in ms since the Unix epoch. */
   wallOriginMs = 1_700_000_000_000;
+  /** The part of the virtual time in which no event ran and no clock drifted. */
+  skippedMs = 0;
 
   get nowMs(): number {
     return this.now;
@@ -71,7 +73,7 @@ export class VirtualClock {
     for (let timer = this.timers.minKey(); timer !== undefined && timer.atMs <= end; timer = this.timers.minKey()) {
       this.timers.delete(timer);
       if (timer.cancelled) continue;
-      this.now = timer.atMs;
+      this.now = Math.max(this.now, timer.atMs);
       timer.fn();
       await this.settle();
     }
@@ -113,7 +115,7 @@ export class VirtualRuntime implements Runtime {
   readonly #offsetMs: number;
   isAlive = true;
   isPaused = false;
-  /** The virtual time at which the machine was suspended, or null if it is not suspended. */
+  /** The elapsed time at which the machine was suspended, or null if it is not suspended. */
   #asleepSinceMs: number | null = null;
   /** The time that the monotonic clock has missed during suspensions, at this process's clock rate. */
   #sleptMs = 0;
@@ -141,11 +143,11 @@ export class VirtualRuntime implements Runtime {
   /** Like pause(), but also stops the monotonic clock and its timers. The wall clock keeps running. */
   sleep(): void {
     this.pause();
-    this.#asleepSinceMs ??= this.#clock.nowMs;
+    this.#asleepSinceMs ??= this.#elapsedMs();
   }
 
   resume(): void {
-    if (this.#asleepSinceMs !== null) this.#sleptMs += (this.#clock.nowMs - this.#asleepSinceMs) * this.#rate;
+    if (this.#asleepSinceMs !== null) this.#sleptMs += this.#elapsedMs() - this.#asleepSinceMs;
     this.#asleepSinceMs = null;
     this.isPaused = false;
     const backlog = this.#backlog;
@@ -154,17 +156,17 @@ export class VirtualRuntime implements Runtime {
   }
 
   nowMs(): number {
-    return this.#offsetMs + (this.#asleepSinceMs ?? this.#clock.nowMs) * this.#rate - this.#sleptMs;
+    return this.#offsetMs + (this.#asleepSinceMs ?? this.#elapsedMs()) - this.#sleptMs;
   }
 
   /** Like the monotonic clock, but it includes the time in which the machine was suspended. */
   uptimeMs(): number {
-    return this.#offsetMs + this.#clock.nowMs * this.#rate;
+    return this.#offsetMs + this.#elapsedMs();
   }
 
   /** Runs at the same rate as the monotonic clock, because one oscillator drives both. */
   wallMs(): number {
-    return this.#clock.wallOriginMs + Math.floor(this.#clock.nowMs * this.#rate) + this.#wallStepMs;
+    return this.#clock.wallOriginMs + Math.floor(this.#elapsedMs()) + this.#wallStepMs;
   }
 
   /** Steps the wall clock, as an administrator or NTP would. */
@@ -180,13 +182,13 @@ export class VirtualRuntime implements Runtime {
     const dueMs = this.nowMs() + delayMs;
     let timer: Timer;
     const arm = (remainingMs: number): void => {
-      const sleptMs = this.#sleptMs;
+      const irregularMs = this.#sleptMs + this.#clock.skippedMs;
       timer = this.#clock.addTimer(remainingMs / this.#rate, () =>
         this.run(() => {
           // The timer may have been cancelled while the event loop was paused.
           if (timer.cancelled) return;
           const leftMs = dueMs - this.nowMs();
-          if (this.#sleptMs > sleptMs && leftMs > 0) arm(leftMs);
+          if (this.#sleptMs + this.#clock.skippedMs > irregularMs && leftMs > 0) arm(leftMs);
           else fn();
         }),
       );
@@ -216,5 +218,11 @@ export class VirtualRuntime implements Runtime {
     if (!this.isAlive) return;
     if (this.isPaused) this.#backlog.push(fn);
     else fn();
+  }
+
+  /** The virtual time as this process's oscillator has measured it. */
+  #elapsedMs(): number {
+    const { nowMs, skippedMs } = this.#clock;
+    return nowMs * this.#rate - skippedMs * (this.#rate - 1);
   }
 }

@@ -1,3 +1,4 @@
+import { ageingMutants } from './ageing_mutants.js';
 import type { SimMutant } from './mutant.js';
 import { regressions } from './regressions.js';
 
@@ -455,6 +456,7 @@ export const simMutants: readonly SimMutant[] = [
     about: 'an ordered feed that is resumed during its initial entries leaves half a transaction in its copy',
     foundBy: { seed: 3, focus: 'history', steps: 120 },
   },
+  ...ageingMutants,
   ...regressions,
 ];
 

@@ -1,0 +1,129 @@
+import { must } from '../../../src/base/assert.js';
+import type { Kv } from '../../../src/client/index.js';
+import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
+import type { SimCluster } from '../cluster.js';
+import { expectRecovery } from '../scenarios/stage.js';
+import { LivenessError, SafetyError } from '../verdict.js';
+import { GatewayExchange } from './gateway_port.js';
+import { findFate, Lanes, openKv, workKeyspace, type WriteFate } from './lanes.js';
+
+const queues = ['first', 'second'];
+const visibilityTimeout = 2_000;
+/** No message may become a dead letter. */
+const maxAttempts = 1_000;
+const backoff = [100];
+const consumerLifeMs = { least: 2_000, most: 10_000 };
+
+interface Message {
+  fate: WriteFate;
+  readonly attempts: Set<number>;
+  isHandled: boolean;
+}
+
+/**
+ * A producer, and consumers that fail, stop and crash. If the plan uses the gateway, half of the consumers
+ * run through it. The checks are:
+ *
+ * - Every acknowledged message is handled, and a refused one is never delivered.
+ * - No two deliveries of a message have the same attempt number.
+ * - The queues become empty.
+ */
+export class Queues extends Lanes {
+  readonly #usesGateway: boolean;
+  readonly #messages: Message[] = [];
+  #producer: Promise<Kv> | null = null;
+
+  constructor(cluster: SimCluster, seed: number, usesGateway: boolean) {
+    super('queuer', cluster, seed);
+    this.#usesGateway = usesGateway;
+  }
+
+  start(): void {
+    const producer = (this.#producer = openKv(this.newClient(), workKeyspace));
+    this.repeat(1_000, async () => this.#produce(await producer));
+    for (const queue of queues) {
+      this.repeat(500, () => {
+        const lifeMs = this.prng.int(consumerLifeMs.least, consumerLifeMs.most);
+        const isRemote = this.#usesGateway && this.prng.chance(0.5);
+        return isRemote ? this.#consumeRemotely(queue, lifeMs) : this.#consume(queue, lifeMs);
+      });
+    }
+  }
+
+  async check(): Promise<void> {
+    const { clock } = this.cluster;
+    const kv = await clock.resolve(must(this.#producer, 'the producer'));
+    for (const name of queues) {
+      const queue = kv.queue<number>(name);
+      const consumer = queue.consume(({ value, attempt }) => this.#deliver(value, attempt, true), { concurrency: 4 });
+      for (const untilMs = clock.nowMs + 30_000; (await clock.resolve(queue.count())) > 0;) {
+        if (clock.nowMs >= untilMs) throw new LivenessError(`the queue ${name} does not become empty`);
+        await clock.advance(300);
+      }
+      await clock.resolve(consumer.stop());
+    }
+    await expectRecovery(this.cluster, () => (this.running > 0 ? 'a consumer still runs' : null));
+    for (const [number, { fate, attempts, isHandled }] of this.#messages.entries()) {
+      if (fate === 'applied' && !isHandled) throw new SafetyError(`message ${number} was never handled`);
+      if (fate === 'refused' && attempts.size > 0) throw new SafetyError(`message ${number} was refused and delivered`);
+    }
+  }
+
+  async #produce(kv: Kv): Promise<void> {
+    const message: Message = { fate: 'open', attempts: new Set(), isHandled: false };
+    const number = this.#messages.push(message) - 1;
+    const delay = this.prng.chance(0.3) ? this.prng.int(1, 3_000) : 0;
+    message.fate = await findFate(kv.enqueue(this.pick(queues), number, { delay }));
+    this.note(`message ${number} is ${message.fate}`);
+  }
+
+  #deliver(number: number, attempt: number, succeeds: boolean): void {
+    const message = must(this.#messages[number], 'a message that was enqueued');
+    if (message.attempts.has(attempt)) {
+      this.cluster.environment.unexpected(new SafetyError(`attempt ${attempt} of message ${number} runs twice`));
+    }
+    message.attempts.add(attempt);
+    message.isHandled ||= succeeds;
+    this.note(`attempt ${attempt} of message ${number} ${succeeds ? 'succeeds' : 'fails'}`);
+  }
+
+  async #consume(name: string, lifeMs: number): Promise<void> {
+    const client = this.newClient();
+    const kv = await openKv(client, workKeyspace);
+    const consumer = kv.queue<number>(name).consume(
+      async ({ value, attempt }) => {
+        const succeeds = this.prng.chance(0.8);
+        this.#deliver(value, attempt, succeeds);
+        await client.pause(this.prng.random() * 1_000);
+        if (!succeeds) throw new Error('the handler fails');
+      },
+      { concurrency: 3, visibilityTimeout, maxAttempts, backoff, onError: () => undefined },
+    );
+    this.guard(consumer.done);
+    await this.pause(lifeMs);
+    if (this.prng.chance(0.5)) await consumer.stop();
+    client.kill();
+  }
+
+  async #consumeRemotely(name: string, lifeMs: number): Promise<void> {
+    const options = { concurrency: 3, visibilityTimeoutMs: visibilityTimeout, maxAttempts, backoffMs: backoff };
+    const value = wire.StartConsumer.create({ keyspace: workKeyspace, queue: Buffer.from(name), ...options });
+    const call = GatewayExchange.open(this.cluster, this.prng, 'consume', { request: { $case: 'start', value } });
+    if (call === null) return;
+    const { clock } = this.cluster;
+    for (let atMs = 0; atMs < lifeMs; atMs += visibilityTimeout / 2) {
+      clock.addTimer(atMs, () => call.send({ request: { $case: 'confirm', value: true } }));
+    }
+    clock.addTimer(lifeMs, () => call.cancel());
+    for (let next = await call.receive(); next !== null; next = await call.receive()) {
+      if (next.response?.$case !== 'delivery') continue;
+      const { deliveryId, attempt, value: payload } = next.response.value;
+      const succeeds = this.prng.chance(0.8);
+      this.#deliver(Number(Buffer.from(payload).toString()), attempt, succeeds);
+      const request = succeeds
+        ? ({ $case: 'ack', value: deliveryId } as const)
+        : ({ $case: 'fail', value: { deliveryId, error: 'the handler fails' } } as const);
+      clock.addTimer(this.prng.random() * 1_000, () => call.send({ request }));
+    }
+  }
+}
