@@ -353,8 +353,9 @@ export class Faults {
   split(): boolean {
     const shard = this.#anyShard();
     if (shard === null || this.#cluster.shards().length >= 12) return false;
-    const low = shard.startKey.length === 0 ? 0 : Buffer.from(shard.startKey).readUInt16BE(0);
-    const high = shard.endKey.length === 0 ? 65_536 : Buffer.from(shard.endKey).readUInt16BE(0);
+    const toToken = ([first = 0, second = 0]: Uint8Array): number => first * 256 + second;
+    const low = toToken(shard.startKey);
+    const high = shard.endKey.length === 0 ? 65_536 : toToken(shard.endKey);
     const token = Math.floor((low + high) / 8) * 4;
     if (token <= low || token >= high) return false;
     const splitKey = Buffer.alloc(2);
