@@ -32,6 +32,8 @@ export const rangeRulesMax = 1_024;
 export const rangeBytesMax: number = 4 * 1024 * 1024;
 /** The same for all keyspaces together. A store receives them in one frame, with the rest of the catalog. */
 export const clusterRangeBytesMax: number = 4 * rangeBytesMax;
+/** Maximum bytes of ranges that are decoded at once, which takes a few milliseconds. One range must fit. */
+export const eagerRangeBytesMax: number = 16 * 1024;
 /** Maximum replica overrides in a cluster. Each is a row of the catalog. */
 export const overridesMax = 65_536;
 /** Maximum running splits at the boundaries of ranges. Each one starts a Raft group with its election. */

@@ -10,7 +10,6 @@ import type { Engine } from '../src/storage/engine.js';
 import { openEngine, selectBinding } from '../src/storage/open_engine.js';
 import { readLostRows } from '../src/storage/rocksdb/rebuild.js';
 import { AccessService } from '../src/gen/skerry/v1/access.js';
-import { AdminService } from '../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../src/gen/skerry/v1/dashboard.js';
 import { type MemberAddress, MembersService } from '../src/gen/skerry/v1/members.js';
 import { MetadataService } from '../src/gen/skerry/v1/metadata.js';
@@ -70,6 +69,7 @@ import { membersService } from './services/members_service.js';
 import { recoverService } from './services/recover_service.js';
 import { metadataService } from './services/metadata_service.js';
 import { placementService } from './services/placement_service.js';
+import { adminMethods } from './services/encoded_ranges.js';
 
 export interface PlacementServerOptions extends ServerHost {
   readonly config: PlacementConfig;
@@ -224,7 +224,7 @@ export class PlacementServer {
       services: [
         { definition: { ...PlacementService, watchRoutes, storeSession }, implementation: placementService(member) },
         { definition: AccessService, implementation: accessService(member) },
-        { definition: AdminService, implementation: adminService(member) },
+        { definition: adminMethods, implementation: adminService(member) },
         { definition: DashboardService, implementation: handlers },
         { definition: DebugService, implementation: { inspect } },
         { definition: MembersService, implementation: membersService(member) },

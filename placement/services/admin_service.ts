@@ -6,7 +6,6 @@ import type {
   ListShardsRequest,
   ShardStatus,
 } from '../../src/gen/skerry/v1/admin.js';
-import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import {
@@ -55,12 +54,13 @@ import { rangePolicyName } from '../../src/model/range_policy.js';
 import { getOverrides, removeOverrides } from './override_service.js';
 import { checkOverrides, checkRanges } from './range_checks.js';
 import { requireClusterVersion } from './version_check.js';
+import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
 
 /**
  * The service for administrators and tools. The leader serves most calls, because only it has store reports.
  */
 export function adminService(member: PlacementMember): AdminServer {
-  const methods = AdminService;
+  const methods = adminMethods;
   return {
     createKeyspace: atLeader(
       member,
@@ -131,6 +131,24 @@ export function adminService(member: PlacementMember): AdminServer {
     whyStore: atLeader(member, methods.whyStore, ({ storeId }, ctx) =>
       decisionsToWire(ctx, explainStore(ctx.work.planner.explainContext(), member.state.stores.find(storeId))),
     ),
+    ...policyCalls(member),
+    setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
+    getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
+    getSettings: atLeader(member, methods.getSettings, (_request, { work }) => ({ settings: work.settings.list() })),
+    setSettings: atLeader(member, methods.setSettings, (request, ctx) => setSettings(ctx, request)),
+    listEvents: atLeader(member, methods.listEvents, (request, { work }) => work.events.list(request)),
+    getClusterStatus: getClusterStatus(member),
+    getActivity: atLeader(member, methods.getActivity, (request, ctx) => getActivity(ctx, request)),
+    listSlowRequests: atLeader(member, methods.listSlowRequests, (request, ctx) => listSlowRequests(ctx, request)),
+    repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
+  };
+}
+
+type PolicyCall = 'setKeyspacePolicy' | 'getKeyspacePolicy' | 'listReplicaOverrides' | 'removeReplicaOverrides';
+
+function policyCalls(member: PlacementMember): Pick<AdminServer, PolicyCall> {
+  const methods = adminMethods;
+  return {
     setKeyspacePolicy: atLeader(
       member,
       methods.setKeyspacePolicy,
@@ -147,15 +165,6 @@ export function adminService(member: PlacementMember): AdminServer {
     removeReplicaOverrides: atLeader(member, methods.removeReplicaOverrides, (request, ctx) =>
       removeOverrides(ctx, request),
     ),
-    setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
-    getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
-    getSettings: atLeader(member, methods.getSettings, (_request, { work }) => ({ settings: work.settings.list() })),
-    setSettings: atLeader(member, methods.setSettings, (request, ctx) => setSettings(ctx, request)),
-    listEvents: atLeader(member, methods.listEvents, (request, { work }) => work.events.list(request)),
-    getClusterStatus: getClusterStatus(member),
-    getActivity: atLeader(member, methods.getActivity, (request, ctx) => getActivity(ctx, request)),
-    listSlowRequests: atLeader(member, methods.listSlowRequests, (request, ctx) => listSlowRequests(ctx, request)),
-    repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
   };
 }
 
@@ -172,7 +181,7 @@ type OperatorCall =
 
 /** The calls that change one shard with an operator. */
 function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall> {
-  const methods = AdminService;
+  const methods = adminMethods;
   return {
     mergeShards: atLeader(member, methods.mergeShards, ({ shardId, targetShardId, wait }, ctx) =>
       runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
@@ -210,7 +219,7 @@ function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall>
 
 /** This call works even without a leader, by falling back to this member's state. */
 function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatus'] {
-  const method = AdminService.getClusterStatus;
+  const method = adminMethods.getClusterStatus;
   const fromLeader = atLeader(member, method, async (_request, { work, until }) => {
     work.monitor.refresh();
     await until(() => work.view.census.isComplete || !work.view.hasShardReports(), recountWaitMs);
@@ -233,8 +242,8 @@ async function checkRangeVersion(
   { ranges, overrides }: Pick<CreateKeyspaceRequest, 'ranges' | 'overrides'>,
   ctx: UnaryContext,
 ): Promise<void> {
-  const count = (ranges?.ranges.length ?? 0) + (overrides?.overrides.length ?? 0);
-  if (count === 0 || ctx.member.state.usesOverrides) return;
+  const needsVersion = hasRanges(ranges) || (overrides?.overrides.length ?? 0) > 0;
+  if (!needsVersion || ctx.member.state.usesOverrides) return;
   await catchUp(ctx);
   requireClusterVersion(ctx.member.state, rangePolicyVersion, rangePolicyName);
 }
@@ -248,7 +257,7 @@ async function makeKeyspace(
   const basic = checkKeyspaceRequest(request, policy, chooseReplicaCount(member.state));
   const { name, rules, partitioning } = basic;
   checkPolicyFits(member, rules);
-  const ranges = await member.paced.run(checkRanges(request.ranges?.ranges ?? [], partitioning));
+  const ranges = await member.paced.run(checkRanges(readRanges(request.ranges), partitioning));
   const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges));
   const overrides = checkOverrides(member.state, request.overrides?.overrides ?? [], partitioning);
   if (overrides.length > 0) requireClusterVersion(member.state, rangePolicyVersion, 'a keyspace with overrides');

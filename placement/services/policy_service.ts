@@ -7,7 +7,6 @@ import type {
   GetKeyspacePolicyResponse,
   LabelRule,
   PlacementPolicy,
-  RangePolicy,
   SetKeyspacePolicyRequest,
 } from '../../src/gen/skerry/v1/admin.js';
 import {
@@ -31,6 +30,7 @@ import { checkRanges, checkRangeSpace, checkRuleCount } from './range_checks.js'
 import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
 import type { LeaderContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
+import { readRanges, writeRanges } from './encoded_ranges.js';
 
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
 export async function setPolicy(
@@ -41,7 +41,7 @@ export async function setPolicy(
   const { keyspaceId, partitioning } = keyspace;
   const rules = checkPolicy(policy);
   checkPolicyFits(member, rules);
-  const ranges = requested ? await member.paced.run(checkRanges(requested.ranges, partitioning)) : keyspace.ranges;
+  const ranges = requested ? await member.paced.run(checkRanges(readRanges(requested), partitioning)) : keyspace.ranges;
   const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges));
   const changes = await member.paced.run(planPolicy(work.planner.context(), keyspace, resolved));
   changes.push(...describeKept(member, keyspace, requested === undefined ? 'kept' : ranges));
@@ -72,15 +72,8 @@ function describeKept(
 
 export function* getPolicy({ state }: PlacementMember, name: string): Steps<Omit<GetKeyspacePolicyResponse, 'error'>> {
   const keyspace = state.keyspaces.findNamed(name);
-  const ranges: RangePolicy[] = [];
-  for (const range of listRanges(keyspace)) {
-    ranges.push(range);
-    yield 1;
-  }
-  return {
-    policy: keyspace.rules ?? plainRules(keyspace.replicaCount),
-    ranges: ranges.length === 0 ? undefined : { ranges },
-  };
+  const ranges = yield* writeRanges(listRanges(keyspace));
+  return { policy: keyspace.rules ?? plainRules(keyspace.replicaCount), ranges };
 }
 
 /**

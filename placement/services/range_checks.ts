@@ -18,31 +18,28 @@ import { endsEarlier, type HexSpan, isBeforeEnd, toHexSpan, toKeySpan } from '..
 import type { OverrideSpan, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
 
-/** Checking a range costs about as much as this many visits to a shard. */
-const workPerRange = 2;
+/** Decoding and checking a range costs about as much as this many visits to a shard. */
+const workPerRange = 8;
 
 /**
  * Checks the keys of a policy's ranges, and converts the ranges to their stored form. Returns undefined for
  * an empty list.
  * @throws TypedFailure InvalidArgument
  */
-export function* checkRanges(ranges: readonly RangePolicy[], partitioning: Partitioning): Steps<RangeSet | undefined> {
-  if (ranges.length === 0) return undefined;
-  if (partitioning === Partitioning.HASH) {
-    const cause =
-      'a hash keyspace scatters the keys of a range over all of its shards, so its policy cannot have ranges';
-    rejectArgument('ranges', 'RANGES_IN_HASH_KEYSPACE', `${cause}: use an ordered keyspace, or a separate keyspace`);
-  }
-  if (ranges.length > rangesMax) {
-    const message = `a policy can have at most ${rangesMax} ranges, not ${ranges.length}: use wider prefixes`;
-    rejectArgument('ranges', 'TOO_MANY_RANGES', message);
-  }
+export function* checkRanges(ranges: Iterable<RangePolicy>, partitioning: Partitioning): Steps<RangeSet | undefined> {
   const positions = new Map<string, number>();
   const rules: RangeRules[] = [];
   const list: RangeRecord[] = [];
   let bytes = 0;
-  for (const [at, range] of ranges.entries()) {
-    const span = checkKeys(range, at + 1);
+  for (const range of ranges) {
+    if (partitioning === Partitioning.HASH) {
+      const cause =
+        'a hash keyspace scatters the keys of a range over all of its shards, so its policy cannot have ranges';
+      rejectArgument('ranges', 'RANGES_IN_HASH_KEYSPACE', `${cause}: use an ordered keyspace, or a separate keyspace`);
+    }
+    if (list.length === rangesMax)
+      rejectArgument('ranges', 'TOO_MANY_RANGES', `a policy can have at most ${rangesMax} ranges: use wider prefixes`);
+    const span = checkKeys(range, list.length + 1);
     const named = checkFields(readRangeRules(range), span);
     const text = JSON.stringify(named);
     const position = positions.get(text) ?? rules.push(named) - 1;
@@ -51,16 +48,20 @@ export function* checkRanges(ranges: readonly RangePolicy[], partitioning: Parti
     list.push({ start, end, rules: position });
     bytes += start.length + end.length + text.length;
     checkRuleCount(rules.length);
-    if (bytes > rangeBytesMax) {
-      const message = `the ranges of a policy must not exceed ${formatSize(rangeBytesMax)}: use shorter keys or fewer ranges`;
-      rejectArgument('ranges', 'RANGES_TOO_LARGE', message);
-    }
+    if (bytes > rangeBytesMax) rejectLargeRanges();
     yield workPerRange;
   }
+  if (list.length === 0) return undefined;
   list.sort(compareRanges);
   yield list.length;
   checkNesting(list);
+  yield list.length;
   return { list, rules, bytes };
+}
+
+export function rejectLargeRanges(): never {
+  const message = `the ranges of a policy must not exceed ${formatSize(rangeBytesMax)}: use shorter keys or fewer ranges`;
+  rejectArgument('ranges', 'RANGES_TOO_LARGE', message);
 }
 
 export function checkRuleCount(count: number): void {

@@ -305,7 +305,8 @@ export class ClusterState {
     const keyspace = this.keyspaces.get(keyspaceId);
     // A repeated request to drop the keyspace has removed the rest.
     if (keyspace === undefined) return 0;
-    if (keyspace.isDropped !== true) this.#putKeyspace({ ...keyspace, phase: 'planning', isDropped: true });
+    if (keyspace.isDropped !== true)
+      this.#putKeyspace({ ...keyspace, phase: 'planning', isDropped: true, ranges: undefined });
     this.#dropShards(keyspaceId, count);
     const left = this.shards.countShards(keyspaceId);
     if (left === 0) this.#dropKeyspace(keyspace);

@@ -1,6 +1,7 @@
 import type { PlacementPolicy, RangePolicy } from '../gen/skerry/v1/admin.js';
 import { endOfPrefix, type KeySpan } from './encoded_key.js';
 import { formatKey, formatKeyPrefix } from './text_form/keys.js';
+import { partSeparator } from './text_form/tuples.js';
 
 /** The fields of a policy that a range of keys replaces. It inherits those that are absent. */
 export type RangeRules = { readonly [Field in keyof PlacementPolicy]?: PlacementPolicy[Field] | undefined };
@@ -56,8 +57,16 @@ export function formatSpan({ startKey, endKey }: KeySpan, isHash: boolean): stri
     const last = endKey.length === 0 ? 16_383 : (endKey.readUInt16BE(0) >> 2) - 1;
     return `slots ${first}-${last}`;
   }
-  const text = (key: Buffer): string => (isHash ? `0x${key.toString('hex')}` : formatKey(key));
+  const text = (key: Buffer): string => (isHash ? `0x${key.toString('hex')}` : formatBoundary(key));
   return `${startKey.length === 0 ? 'start' : text(startKey)} to ${endKey.length === 0 ? 'end' : text(endKey)}`;
+}
+
+/** Like formatKey(), but names the end of a tuple prefix, which is not a tuple itself. */
+export function formatBoundary(key: Buffer): string {
+  const text = formatKey(key);
+  if (!text.startsWith('raw(') || key.at(-1) !== partSeparator + 1) return text;
+  const prefix = formatKey(Buffer.concat([key.subarray(0, -1), Buffer.of(partSeparator)]));
+  return prefix.endsWith(', ...]') ? `the end of ${prefix}` : text;
 }
 
 /** Whether a shard of a hash keyspace can begin or end at the key. A slot is four tokens. */

@@ -70,7 +70,11 @@ const acme = '["tenant", "acme", 1]';
 t.test('ranges are split off and moved, are not merged, and return to the policy when they are removed', async (t) => {
   const { cluster, clock, admin, shardAt, storeIn, zonesAt, leaderAt, starts, setPolicy, health } = await setUp(t);
   const plan = (await setPolicy(example, true)).join('\n');
-  assertMatch(t, plan, /shard \d+ is split at billing\/\n[^]*1 more split\nat most 0 B to copy/);
+  assertMatch(
+    t,
+    plan,
+    /shard \d+ is split at billing\/\n[^]*at the end of \["tenant", "acme", "logs", ...\]\n1 more split\nat most 0 B to copy/,
+  );
   t.strictSame(starts(), [''], 'a plan changes nothing');
 
   await admin((a) => a.setSettings({ 'pause.splits': true, 'shards.per_store': 0, 'shards.rest_ms': 1_000 }));

@@ -90,7 +90,8 @@ export class RangeRules {
     this.#isStopped = true;
     await clock.resolve(this.#lane);
     const until = async (findProblem: (admin: AdminClient) => Promise<string | null>): Promise<void> => {
-      for (const untilMs = clock.nowMs + settleMs; ; observe()) {
+      for (const untilMs = clock.nowMs + settleMs; ;) {
+        observe();
         const outcome = await clock.resolve(this.#attempt(findProblem));
         if (outcome === null) return;
         const problem = typeof outcome === 'string' ? outcome : outcome.message;

@@ -1,6 +1,6 @@
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { formatKey } from '../../../src/model/text_form/keys.js';
+import { formatBoundary } from '../../../src/model/range_policy.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Step } from '../../operators/step.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
@@ -59,7 +59,7 @@ export function checkBoundary(context: PlanningContext, shard: ShardRecord, boun
   const { view, operators } = context;
   const { shardId } = shard;
   const splitKey = Buffer.from(boundary, 'hex');
-  const key = shard.partitioning === Partitioning.HASH ? `0x${boundary}` : formatKey(splitKey);
+  const key = shard.partitioning === Partitioning.HASH ? `0x${boundary}` : formatBoundary(splitKey);
   const desired = { kind: boundarySplitKind, reason: `other rules begin at ${key}` };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
   const isReady = shard.replicas.every(

@@ -1,7 +1,7 @@
 import { formatSize } from '../../../src/base/format_size.js';
 import { plural } from '../../../src/base/plural.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { formatKey } from '../../../src/model/text_form/keys.js';
+import { formatBoundary } from '../../../src/model/range_policy.js';
 import { listedIssuesMax } from '../../limits.js';
 import { computePlanEffect } from '../../operators/operator.js';
 import type { Steps } from '../../paced_work.js';
@@ -92,7 +92,7 @@ class PolicyCosts {
       const overridden = view.state.targets.get(shard.shardId)?.voters ?? rules.voters;
       copies = Math.max(copies, this.#countCopies(shard, rules, overridden));
       if (at > first && this.#splits++ < listedIssuesMax)
-        this.#firstSplits.push(`shard ${shard.shardId} is split at ${formatKey(Buffer.from(start, 'hex'))}`);
+        this.#firstSplits.push(`shard ${shard.shardId} is split at ${formatBoundary(Buffer.from(start, 'hex'))}`);
       yield 1;
     }
     this.#copies += copies;

@@ -1,6 +1,5 @@
 import { silentLogger } from '../../base/logger.js';
 import { AccessService } from '../../gen/skerry/v1/access.js';
-import { AdminService } from '../../gen/skerry/v1/admin.js';
 import { DashboardService } from '../../gen/skerry/v1/dashboard.js';
 import { type MemberAddress, MembersService } from '../../gen/skerry/v1/members.js';
 import { MetadataService } from '../../gen/skerry/v1/metadata.js';
@@ -25,6 +24,7 @@ import { placementService } from '../../../placement/services/placement_service.
 import { recoverService } from '../../../placement/services/recover_service.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
 import { logDirectory, Machine } from './machine.js';
+import { adminMethods } from '../../../placement/services/encoded_ranges.js';
 
 const firstTransportId = 4_711;
 
@@ -106,7 +106,7 @@ export class PlacementMachine extends Machine {
     net.rpc.listen(this.name, runtime, [
       { definition: PlacementService, implementation: placementService(member) },
       { definition: AccessService, implementation: accessService(member) },
-      { definition: AdminService, implementation: adminService(member) },
+      { definition: adminMethods, implementation: adminService(member) },
       { definition: DashboardService, implementation: dashboardService(member, net.rpc.dial(this.name, runtime)) },
       { definition: MembersService, implementation: membersService(member) },
       { definition: MetadataService, implementation: metadataService(member) },

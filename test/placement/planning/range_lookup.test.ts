@@ -17,6 +17,9 @@ import { encodeRanges } from '../../../src/client/keyspace_policy.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { rangePolicyVersion } from '../../../src/model/cluster_version.js';
 import { createRandom } from '../../support/random.js';
+import { adminMethods, readRanges, writeRanges } from '../../../placement/services/encoded_ranges.js';
+import { AdminService, CreateKeyspaceRequest, SetKeyspacePolicyRequest } from '../../../src/gen/skerry/v1/admin.js';
+import { assertThrows } from '../../support/assertions.js';
 
 const keys = ['', '01', '0100', '02', '03', '04', '05', '06', 'ff'];
 const contains = ({ start, end }: HexSpan, key: string): boolean => start <= key && isBeforeEnd(key, end);
@@ -180,4 +183,29 @@ t.test('a failed operator restores the overrides, except those that were removed
   apply({ kind: 'removeOverrides', ...span });
   end(102, 'timeout');
   t.strictSame(list(), []);
+});
+
+t.test('a long list of ranges passes through a member undecoded, in the wire format of the service', async (t) => {
+  const ranges = encodeRanges(Array.from({ length: 2_000 }, (_, at) => ({ prefix: ['tenant', at], voters: 5 })));
+  const set = SetKeyspacePolicyRequest.fromPartial({ keyspace: 'ks', plan: true, ranges });
+  const create = CreateKeyspaceRequest.fromPartial({ name: 'ks', ranges });
+  const setBytes = AdminService.setKeyspacePolicy.requestSerialize(set);
+  const createBytes = AdminService.createKeyspace.requestSerialize(create);
+  const { setKeyspacePolicy, createKeyspace, getKeyspacePolicy } = adminMethods;
+  const received = setKeyspacePolicy.requestDeserialize(setBytes);
+  const created = createKeyspace.requestDeserialize(createBytes);
+  t.strictSame(
+    [received, created].map((request) => Object.keys(request.ranges ?? {})),
+    [['encoded'], ['encoded']],
+  );
+  t.ok(setKeyspacePolicy.requestSerialize(received).equals(setBytes));
+  t.ok(createKeyspace.requestSerialize(created).equals(createBytes));
+  const reply = { error: undefined, policy: undefined, ranges: finish(writeRanges(readRanges(received.ranges))) };
+  t.ok(
+    getKeyspacePolicy
+      .responseSerialize(reply)
+      .equals(AdminService.getKeyspacePolicy.responseSerialize({ ...reply, ranges })),
+  );
+  const damaged = setKeyspacePolicy.requestDeserialize(setBytes.fill(0xff, 1_000, 2_000));
+  assertThrows(t, () => [...readRanges(damaged.ranges)], { name: 'TypedFailure', message: /cannot be decoded/ });
 });

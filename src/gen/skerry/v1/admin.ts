@@ -128,10 +128,10 @@ export interface CreateKeyspaceRequest {
   policy: PlacementPolicy | undefined;
   /** If true, this is a dry run that reports where the shards would be placed. */
   plan: boolean;
-  /** The ranges of keys with policies of their own. Each begins in shards of its own. */
-  ranges?: RangePolicies | undefined;
   /** The overrides that a backup has saved. Only their bounds and voters are used. */
   overrides?: ReplicaOverrides | undefined;
+  /** The ranges of keys with policies of their own. Each begins in shards of its own. */
+  ranges?: RangePolicies | undefined;
 }
 
 /** CreateKeyspaceResponse describes the new keyspace. */
@@ -1113,8 +1113,8 @@ function createBaseCreateKeyspaceRequest(): CreateKeyspaceRequest {
     wait: false,
     policy: undefined,
     plan: false,
-    ranges: undefined,
     overrides: undefined,
+    ranges: undefined,
   };
 }
 
@@ -1147,11 +1147,11 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
     if (message.plan !== false) {
       writer.uint32(72).bool(message.plan);
     }
-    if (message.ranges !== undefined) {
-      RangePolicies.encode(message.ranges, writer.uint32(82).fork()).join();
-    }
     if (message.overrides !== undefined) {
-      ReplicaOverrides.encode(message.overrides, writer.uint32(90).fork()).join();
+      ReplicaOverrides.encode(message.overrides, writer.uint32(82).fork()).join();
+    }
+    if (message.ranges !== undefined) {
+      RangePolicies.encode(message.ranges, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -1246,7 +1246,7 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
               break;
             }
 
-            message.ranges = RangePolicies.decode(reader, reader.uint32());
+            message.overrides = ReplicaOverrides.decode(reader, reader.uint32());
             continue;
           }
           case 11: {
@@ -1254,7 +1254,7 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
               break;
             }
 
-            message.overrides = ReplicaOverrides.decode(reader, reader.uint32());
+            message.ranges = RangePolicies.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -1284,12 +1284,12 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
     message.policy =
       object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
     message.plan = object.plan ?? false;
-    message.ranges =
-      object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
     message.overrides =
       object.overrides !== undefined && object.overrides !== null
         ? ReplicaOverrides.fromPartial(object.overrides)
         : undefined;
+    message.ranges =
+      object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
     return message;
   },
 };
