@@ -169,6 +169,10 @@ export class LeaderWork {
       itemsPerCommandMax: shardsPerCommandMax,
       // A dropped descriptor is reported again when its store opens its next session.
       backlogMax: descriptorBacklogMax,
+      // No change of the state removes the status that a late report has created.
+      applied: (shard) => {
+        if (!this.#closed && this.view.state.isGone(shard)) this.view.forgetShard(shard.shardId);
+      },
     });
     this.#scrubResults = new LogQueue({
       ...toLog,

@@ -8,6 +8,8 @@ export interface LogQueueOptions<Item> {
   readonly backlogMax: number;
   /** Whether an item may be dropped. By default, every item may. */
   readonly mayBeDropped?: (item: Item) => boolean;
+  /** Called for each item of a command once that is applied. */
+  readonly applied?: (item: Item) => void;
   /** Called when a command was not committed. The next flush() retries it. */
   readonly failed: (error: unknown) => void;
 }
@@ -67,12 +69,15 @@ export class LogQueue<Item> {
   }
 
   async #sendAll(): Promise<void> {
-    const { propose, toCommand, itemsPerCommandMax } = this.#options;
+    const { propose, toCommand, itemsPerCommandMax, applied } = this.#options;
     while (this.#waiting.size > 0 && !this.#closed) {
       const sent: [number, Item][] = [];
       for (const entry of this.#waiting) if (sent.push(entry) === itemsPerCommandMax) break;
       await propose(toCommand(sent.map(([, item]) => item)));
-      for (const [id, item] of sent) if (this.#waiting.get(id) === item) this.#waiting.delete(id);
+      for (const [id, item] of sent) {
+        if (this.#waiting.get(id) === item) this.#waiting.delete(id);
+        applied?.(item);
+      }
     }
   }
 }

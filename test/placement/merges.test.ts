@@ -1,7 +1,9 @@
 import t from 'tap';
+import { must } from '../../src/base/assert.js';
 import { AdminService, OperatorState } from '../../src/gen/skerry/v1/admin.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { ShardReport } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderWorkSettings } from '../../placement/leader/leader_work.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../placement/planning/planning_settings.js';
 import { ScriptedCluster } from './support/scripted_cluster.js';
@@ -48,6 +50,19 @@ t.test('manually split shards that stay small are merged again, down to the init
   const { operators } = await cluster.call(AdminService.listOperators, { history: true });
   const merges = operators.filter((o) => o.kind === 'merge-shards');
   t.equal(merges.filter((o) => o.state === OperatorState.SUCCESS).length, 4);
+});
+
+t.test('a late report of a merged shard does not count as a leader or as data of its store', async (t) => {
+  const cluster = await twoShards({});
+  const [target, source] = await shardsOf(cluster);
+  const { shardId, replicas } = must(source, 'the second shard');
+  await cluster.call(AdminService.mergeShards, { shardId, targetShardId: target?.shardId ?? 0, wait: true });
+  const { storeId, replicaId } = must(replicas[0], 'a replica');
+  const report = ShardReport.create({ shard: source, leaderReplicaId: replicaId, term: 9, approximateBytes: 1_000 });
+  cluster.store(storeId).send({ shards: [{ ...report, sizeKnown: true }] });
+  await cluster.group.clock.advance(1_000);
+  const { view } = must(cluster.group.memberOf(cluster.group.leader).leading, 'the leader');
+  t.strictSame([view.status(shardId), view.leaders.size], [undefined, 1]);
 });
 
 /**
