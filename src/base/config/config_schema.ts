@@ -254,6 +254,7 @@ export function describeSchemaIssue(issue: z.core.$ZodIssue): string {
   const kind = issue.code === 'invalid_type' ? kinds[issue.expected] : undefined;
   if (issue.code !== 'invalid_type' || kind === undefined) return issue.message;
   const { expected, input } = issue;
+  if (input === undefined) return `is required: set it to ${kind}`;
   if (input === null) return `has no value: set it to ${kind}, or remove the key`;
   const isNumber = expected === 'number' || expected === 'int';
   if (typeof input === 'string' && (isNumber || expected === 'boolean')) {

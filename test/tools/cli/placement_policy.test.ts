@@ -65,6 +65,7 @@ t.test('a problem names its line and its path', async (t) => {
   t.match(problem('voters: 3\nnever_lead: zone=tie\n'), /^line 2: never_lead: .*such as \{ zone: a \}/);
   t.match(problem('voters: 3\nspread: { over: [] }\n'), /^line 2: spread\.over: must name a label/);
   t.match(problem('voters: many\n'), /^line 1: voters: /);
+  t.match(problem('ranges: [{ prefix: a/, voters: 5 }]\n'), /^line 1: voters: is required/);
   t.match(problem('voters: 3\nleaders: { zone: a }\n'), /^line 1: policy: .*leaders/);
   t.match(problem('voters: 3\nlearners:\n  - count: 0\n'), /^line 3: learners\.0\.count: /);
   t.match(problem('voters: [\n'), / at line \d+, column /);
