@@ -1,3 +1,4 @@
+import { plural } from '../../src/base/plural.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { findRejection } from './choose_target.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -53,7 +54,7 @@ export function findHostShortage(
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
     const reason = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
     const left = storeId === 0 ? `the cluster has ${hosts}` : `only ${hosts} would be left`;
-    return `needs ${count} hosts${labels} for its replicas, but ${left}${reason}`;
+    return `needs ${plural(count, 'host')}${labels} for its replicas, but ${left}${reason}`;
   }
   return null;
 }

@@ -120,6 +120,20 @@ t.test('ranges are split off and moved, are not merged, and return to the policy
   t.strictSame([starts(), zonesAt(acme)], [[''], us]);
 });
 
+t.test('a plan names a range whose leader, spread or learner no store can provide', async (t) => {
+  const { setPolicy } = await setUp(t);
+  const plan = async (rules: string): Promise<string> => {
+    const base = 'voters: 3, on: { region: us }, leader: { zone: us-1 }';
+    return (await setPolicy(`{ ${base}, ranges: [{ prefix: a/, ${rules} }] }`, true)).join('\n');
+  };
+  const noLeader = /prefix a\/ of .* prefers a leader on a store with zone=us-1, but no such store may hold its voters/;
+  assertMatch(t, await plan('on: { region: eu }'), noLeader);
+  assertMatch(t, await plan('leader: { zone: us-9 }'), /prefers a leader on a store with zone=us-9/);
+  assertMatch(t, await plan('spread: { over: region, at_least: 2 }'), /needs voters in 2 values of region, .* have 1/);
+  assertMatch(t, await plan('learners: [{ on: { region: asia } }]'), /needs 1 host with region=asia/);
+  t.notMatch(await plan('on: { region: eu }, leader: { zone: eu-1 }, spread: { at_least: 3 }'), /needs|prefers/);
+});
+
 t.test('a new keyspace begins with its ranges in place, and health names one that cannot be met', async (t) => {
   const { clock, zonesAt, leaderAt, setPolicy, health } = await setUp(t, { policy: parsePolicy(example) });
   t.strictSame([zonesAt('a'), zonesAt(acme), leaderAt(acme)], [us, eu, 'eu-1']);

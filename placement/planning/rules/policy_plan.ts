@@ -7,7 +7,7 @@ import { computePlanEffect } from '../../operators/operator.js';
 import type { Steps } from '../../paced_work.js';
 import { toHexSpan } from '../../state/hex_spans.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../../state/state_records.js';
-import { addInFlight } from '../../view/store_loads.js';
+import { addInFlight, type StoreLoads } from '../../view/store_loads.js';
 import { describeBlockingReason } from '../blocking_reason.js';
 import { checkWork } from '../checkers/check_result.js';
 import { checkShard } from '../checkers/check_shard.js';
@@ -15,7 +15,7 @@ import { voterHolders } from '../choose_target.js';
 import { findHostShortage } from '../drain_check.js';
 import { distinctValues } from '../isolation.js';
 import type { PlanningContext } from '../planning_context.js';
-import { hasLeaderRules, leaderRank } from './leader_rank.js';
+import { describeRank, hasLeaderRules, leaderRank } from './leader_rank.js';
 import { hasLabels, type PlacementRules } from './placement_rules.js';
 import type { ResolvedPolicy } from './resolved_policy.js';
 import { countMissingLearners, findSpanPolicy, namePolicy } from './shard_policy.js';
@@ -129,12 +129,23 @@ function* findShortages(
 ): Steps<string[]> {
   const lines: string[] = [];
   for (const [rules, range] of policy.distinct) {
-    const shortage = range === undefined ? null : findHostShortage(view, loads, rules, 0);
+    if (range === undefined) continue;
+    const shortage = findHostShortage(view, loads, rules, 0) ?? findLabelShortage(loads, rules);
     if (shortage !== null) lines.push(`${namePolicy({ range }, name)} ${shortage}`);
     if (lines.length === listedIssuesMax) break;
     yield loads.size;
   }
   return lines;
+}
+
+/** Describes a rule for the spread or the leader that the stores for the voters cannot meet. */
+function findLabelShortage(loads: StoreLoads, rules: PlacementRules): string | null {
+  const stores = [...loads.values()].map(({ store }) => store).filter((store) => hasLabels(store, rules.votersOn));
+  const values = distinctValues(stores, rules.spread);
+  if (values < rules.spreadOver)
+    return `needs voters in ${rules.spreadOver} values of ${rules.spread}, but the stores that may hold them have ${values}`;
+  if (rules.leaderOn.length === 0 || stores.some((store) => leaderRank(rules, store) === 0)) return null;
+  return `prefers a leader on ${describeRank(rules, 0)}, but no such store may hold its voters`;
 }
 
 function count<Key>(counts: Map<Key, number>, key: Key): void {
