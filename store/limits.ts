@@ -328,6 +328,9 @@ export const expiryLagMsMax = 2_000;
 export const expiryCatchUpFactor = 3;
 /** The rows of the largest such page. It bounds the time for which a page occupies the event loop. */
 export const expiryCatchUpRowsMax = 16_384;
+/** Once removal is this many milliseconds behind, writes may add only this share of the rows it processes. */
+export const expiryThrottleLagMs = 3 * expiryLagMsMax;
+export const expiryThrottleShare = 0.5;
 /**
  * An entry's index rows are spaced by about its TTL divided by this number. More index rows use more disk
  * space.

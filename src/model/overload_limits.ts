@@ -8,6 +8,7 @@ const overloadLimits = [
   'shard_in_flight',
   'store_in_flight',
   'write_delay',
+  'expiry_backlog',
   'engine_write_backlog',
   'shard_proposals',
 ] as const;

@@ -23,6 +23,8 @@ import {
   expiryLagMsMax,
   expiryPageRowsMax,
   expiryPauseMs,
+  expiryThrottleLagMs,
+  expiryThrottleShare,
   fetchBytesMax,
 } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
@@ -58,8 +60,8 @@ interface DueEntry {
  *
  * The backlog sets the pace. Normally the pages are small, with a pause after each. Once the rows are
  * overdue, there are no pauses, and each page has more rows than writes have added since the previous one.
- * The removal thus outruns the writes until its pages reach their limit, as they do on a saturated store.
- * Without such writes the pages stay small, so a million entries expiring together do not delay requests.
+ * Without such writes the pages stay small, so a million entries expiring together do not delay requests. A
+ * saturated store may fall behind nevertheless. It then accepts only a share of the rows that it removes.
  *
  * While nothing is due, a check only compares two numbers.
  */
@@ -87,7 +89,10 @@ export class ExpirySweeper {
           replicas.ttlIndex.scanFrom(from);
           if (this.#timer !== null) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
         })
-        .finally(() => (this.#round = null));
+        .finally(() => {
+          this.#round = null;
+          replicas.ttlIndex.writtenRowsMax = Infinity;
+        });
     });
   }
 
@@ -131,8 +136,16 @@ export class ExpirySweeper {
       const isBehind = hasProgressed && lagMs > expiryLagMsMax;
       const catchUpRows = isBehind ? expiryCatchUpFactor * (replicas.ttlIndex.writtenRows - writtenRows) : 0;
       limits.limit = Math.min(expiryPageRowsMax + catchUpRows, expiryCatchUpRowsMax);
+      this.#throttle(hasProgressed && lagMs > expiryThrottleLagMs, due.length);
       if (next !== null && !isBehind) await sleep(runtime, Math.max(expiryPauseMs, runtime.nowMs() - beganMs));
     }
+  }
+
+  /** Writes that were in flight may have exceeded the last allowance, and the next one repays that. */
+  #throttle(isFarBehind: boolean, processedRows: number): void {
+    const { ttlIndex } = this.#options.replicas;
+    const fromRows = Math.min(ttlIndex.writtenRowsMax, ttlIndex.writtenRows);
+    ttlIndex.writtenRowsMax = isFarBehind ? fromRows + expiryThrottleShare * processedRows : Infinity;
   }
 
   /** Advances the clocks of the shards that this store leads, if they are behind a due index row. */

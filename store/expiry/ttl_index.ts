@@ -29,6 +29,8 @@ export class TtlIndex {
   earliestSecond = 0;
   /** The index rows that writes have added since the start. The sweeper sets its pace by them. */
   writtenRows = 0;
+  /** From this many on, the store rejects entries with an expiry. The sweeper sets it while far behind. */
+  writtenRowsMax = Infinity;
 
   /**
    * Adds an index row for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It

@@ -168,8 +168,11 @@ export class RequestPipeline {
     const mutations = write?.mutations ?? noMutations;
     const priority = write === null ? 'ordinary' : findPriority(write);
     // This check comes early, because rejections must be cheap under overload.
-    const waitMs = write === null ? 0 : this.#parts.context.admission.writeRetryDelayMs(priority);
+    const { admission } = this.#parts.context;
+    const waitMs = write === null ? 0 : admission.writeRetryDelayMs(priority);
     if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
+    const expiryMs = priority === 'upkeep' ? 0 : admission.expiryRetryDelayMs(this.#parts.replicas.ttlIndex, mutations);
+    if (expiryMs > 0) return serverIsBusy('expiry_backlog', expiryMs);
 
     const limiter = this.#parts.limiters.find(machine.shard.keyspaceId);
     const rejection = check(operation, request, machine, permissions) ?? charge(operation, request, limiter, priority);

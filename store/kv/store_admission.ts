@@ -1,5 +1,7 @@
 import { DelayWindow } from '../../src/model/delay_window.js';
 import type { OverloadLimit } from '../../src/model/overload_limits.js';
+import type { Mutation } from '../../src/net/wire/kv_codec.js';
+import type { TtlIndex } from '../expiry/ttl_index.js';
 import {
   admissionFactors,
   responseBytesMax,
@@ -58,6 +60,7 @@ export class StoreAdmission {
     shard_in_flight: 0,
     store_in_flight: 0,
     write_delay: 0,
+    expiry_backlog: 0,
   } satisfies Partial<Record<OverloadLimit, number>>;
   readonly writes = new DelayWindow({
     targetMs: writeDelayTargetMs,
@@ -88,7 +91,14 @@ export class StoreAdmission {
   writeRetryDelayMs(priority: Priority = 'ordinary'): number {
     if (this.writes.ops < this.writes.opsMax + writeWindowExtraOps[priority]) return 0;
     this.rejections.write_delay++;
-    return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
+    return this.#retryDelayMs();
+  }
+
+  /** Returns 0 to admit these mutations, or a retry delay if they would add to a backlog of expired rows. */
+  expiryRetryDelayMs({ writtenRows, writtenRowsMax }: TtlIndex, mutations: readonly Mutation[]): number {
+    if (writtenRows < writtenRowsMax || !mutations.some(setsExpiry)) return 0;
+    this.rejections.expiry_backlog++;
+    return this.#retryDelayMs();
   }
 
   /** Admits an operation, or returns the limit that it hit. An idle shard always admits one operation. */
@@ -116,8 +126,18 @@ export class StoreAdmission {
     if (shard?.ops === 0) this.#shards.delete(shardId);
   }
 
+  #retryDelayMs(): number {
+    return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
+  }
+
   #reject(limit: BusyLimit): BusyLimit {
     this.rejections[limit]++;
     return limit;
   }
+}
+
+function setsExpiry(mutation: Mutation): boolean {
+  const inMs = 'expireInMs' in mutation ? mutation.expireInMs : 0;
+  const atMs = 'expiresAtMs' in mutation ? mutation.expiresAtMs : 0;
+  return (inMs ?? 0) > 0 || (atMs ?? 0) > 0;
 }
