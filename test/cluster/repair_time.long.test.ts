@@ -5,6 +5,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { assertMatch } from '../support/assertions.js';
 import { eventually } from './support.js';
@@ -74,5 +75,8 @@ await t.test('the command line reports and repairs shards that were written with
   t.ok(lifetimeMs > 3_000_000 && lifetimeMs <= 3_601_000, `the entry has ${lifetimeMs} ms left`);
   t.ok((await kv.set('brief', 1, { expireIn: 200 })) > revision);
   await until('the entry has expired', async () => (await kv.get('brief')).value === null);
-  assertMatch(t, await skerry('cluster', 'version'), { failed: false, output: /cluster version [2-9]/ });
+  assertMatch(t, await skerry('cluster', 'version'), {
+    failed: false,
+    output: `cluster version ${supportedVersions.max}\n`,
+  });
 });
