@@ -178,6 +178,9 @@ t.test('mistakes in ranges are rejected with their cause', async (t) => {
     ['{ voters: 5 }', /line 1: ranges.0: needs either a prefix/],
     ['{ prefix: 2024 }', /ranges.0.prefix: .*put a number in quotes/],
     ['{ prefix: [id, 9007199254740993] }', /too large a number/],
+    [`{ prefix: '[tenant, acme]' }`, /looks like a tuple, but is none/],
+    [`{ start: '["tenant", "acme"' }`, /looks like a tuple, but is none/],
+    [`{ prefix: '' }`, /is empty/],
   ] as const) {
     t.throws(() => parsePolicy(`{ voters: 3, ranges: [${range}] }`), RegExp(message));
   }

@@ -38,8 +38,14 @@ const learnerRules = z.array(z.strictObject({ count: z.int().min(1).default(1), 
 /** A key as the command line accepts it. A list is a tuple. */
 const keyText = z
   .union(
-    [z.string().min(1), z.array(z.union([z.string(), z.number(), z.boolean()])).min(1)],
+    [z.string(), z.array(z.union([z.string(), z.number(), z.boolean()])).min(1)],
     'must be text, or a list of texts, numbers and booleans: put a number in quotes',
+  )
+  .refine((key) => key !== '', 'is empty: the settings at the top of the file apply to all keys')
+  // As text, a mistyped tuple would silently select none of the intended keys.
+  .refine(
+    (key) => typeof key !== 'string' || !key.startsWith('[') || isTupleText(key),
+    `looks like a tuple, but is none: write a list such as [tenant, acme], or text as in 'text("[a")'`,
   )
   // YAML rounds a large integer, which would then select other keys.
   .refine(
