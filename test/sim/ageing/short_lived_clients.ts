@@ -1,6 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { connect, type Kv } from '../../../src/client/index.js';
-import { orNull } from '../scenarios/stage.js';
+import { expectRecovery, orNull } from '../scenarios/stage.js';
 import type { SimClock } from '../sim_clock.js';
 import { LivenessError } from '../verdict.js';
 import { keyspaceName } from '../workload.js';
@@ -48,21 +48,20 @@ export class ShortLivedClients extends Lanes {
       clock.skip(writeIntervalMs);
       await clock.resolve(writeAll());
     }
-    const shards = this.cluster
-      .shards()
-      .filter(({ keyspaceId }) => keyspaceId === this.cluster.shards()[0]?.keyspaceId);
-    const victim = must(
-      this.cluster.stores.find(({ store }) => shards.some(({ shardId }) => store?.multi.group(shardId)?.isLeader())),
-      'a leader',
-    );
-    victim.pause();
-    const writing = writeAll();
-    await clock.advance(100);
-    victim.kill();
-    victim.boot();
-    const fates = await clock.resolve(writing);
-    if (fates.every((fate) => fate === 'applied')) return;
-    throw new LivenessError(`a failover in a calm cluster leaves the writes of an old client ${fates.join(', ')}`);
+    // Each store takes its turn, so that the leaders of all counters fail.
+    for (const victim of this.cluster.stores) {
+      await expectRecovery(this.cluster, () => this.cluster.convergenceProblem());
+      if (victim.store?.multi.leaderCount === 0) continue;
+      await clock.resolve(writeAll());
+      victim.pause();
+      const writing = writeAll();
+      await clock.advance(100);
+      victim.kill();
+      victim.boot();
+      const fates = await clock.resolve(writing);
+      if (fates.every((fate) => fate === 'applied')) continue;
+      throw new LivenessError(`a failover in a calm cluster leaves the writes of an old client ${fates.join(', ')}`);
+    }
   }
 
   async #visit(): Promise<void> {

@@ -32,9 +32,9 @@ export const ageingMutants: readonly SimMutant[] = [
   {
     name: 'notifications-stay',
     area: 'expiry',
-    file: 'src/client/recipes/queue/queue_layout.js',
-    find: 'expireInMs: this.notificationTtlMs',
-    replace: 'expireInMs: 0',
+    file: 'src/client/recipes/queue/limits.js',
+    find: 'notificationTtlMs = 60_000',
+    replace: 'notificationTtlMs = 0',
     about: 'an emptied queue keeps hidden rows',
     foundBy: { seed: 1, focus: 'age', steps: 150 },
   },
