@@ -125,7 +125,11 @@ export class HistoryReaders {
     while ((this.#archivedUpTo < after || !this.#copies.every(matches)) && clock.nowMs < untilMs)
       await clock.advance(100);
     // An unordered feed may have the final state of a key before it has caught up with another shard.
+    const maps = this.#copies.map(({ rows }) => rows);
     await clock.advance(2_000);
+    // With a short retention, a feed may have started again from a snapshot meanwhile, and must catch up.
+    const isReloading = (copy: FeedCopy): boolean => !maps.includes(copy.rows) && !matches(copy);
+    while (this.#copies.some(isReloading) && clock.nowMs < untilMs) await clock.advance(100);
     for (const one of [client, ...this.#readers]) one.kill();
     if (this.#archivedUpTo < after) throw new LivenessError('the archiver does not catch up');
     this.#checkLog();
