@@ -118,7 +118,7 @@ export const clockAheadMsMax: number = 366 * 24 * 60 * 60 * 1000;
  * shard's clock. It is far above the normal clock skew between servers.
  */
 export const nonAdminRevisionLeadMsMax = 5_000;
-/** The longest interval between checks for expired tokens, in milliseconds. Timers have a maximum delay. */
+/** The longest interval between checks for expired tokens, in milliseconds. */
 export const tokenCheckMs: number = 24 * 60 * 60 * 1000;
 
 /** TCP connections from clients. Further connections are rejected. */

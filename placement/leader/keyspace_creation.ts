@@ -263,7 +263,8 @@ function* planShards(work: LeaderWork, spec: KeyspaceSpec): Steps<ShardPlan[]> {
   }));
 }
 
-function nameRangeIn(error: unknown, range: HexSpan | undefined): unknown {
+/** Names the range in the message of a rejection. */
+export function nameRangeIn(error: unknown, range: HexSpan | undefined): unknown {
   return error instanceof TypedFailure && range !== undefined ? error.about(nameRange(toKeySpan(range))) : error;
 }
 

@@ -171,7 +171,7 @@ export class LeaderWork {
       backlogMax: descriptorBacklogMax,
       // No change of the state removes the status that a late report has created.
       applied: (shard) => {
-        if (!this.#closed && this.view.state.isGone(shard)) this.view.forgetShard(shard.shardId);
+        if (!this.#closed && this.view.state.wasMergedOrDropped(shard)) this.view.forgetShard(shard.shardId);
       },
     });
     this.#scrubResults = new LogQueue({

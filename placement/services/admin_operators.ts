@@ -246,7 +246,8 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
 }
 
 /**
- * Converts a request to the form that the cluster version records. The policy's own number is no override.
+ * Converts a request to an override, or below rangePolicyVersion to a shard target. Neither records a number
+ * of voters that equals the policy's.
  */
 function toDesiredReplicas(
   { work: { view } }: LeaderContext,

@@ -15,8 +15,7 @@ import { rejectLargeRanges } from './range_checks.js';
 
 /**
  * The ranges of a policy in their wire format. Decoding or encoding 10,000 of them at once would stall a
- * member for up to 0.3 s, so the gRPC layer passes a long list through, and the handlers convert it in
- * slices.
+ * member, so the gRPC layer passes a long list through, and the handlers convert it in slices.
  */
 class EncodedRanges implements RangePolicies {
   readonly encoded: Uint8Array;
@@ -64,7 +63,7 @@ function decodeNext(reader: BinaryReader): RangePolicy {
 /** Encoding a range costs about as much as this many visits to a shard. */
 const workPerRange = 8;
 
-/** Returns undefined if there are no ranges. */
+/** Encodes one range at a time. The result is undefined for an empty list. */
 export function* writeRanges(ranges: Iterable<RangePolicy>): Steps<RangePolicies | undefined> {
   const parts: Uint8Array[] = [];
   for (const range of ranges) {

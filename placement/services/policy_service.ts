@@ -1,5 +1,5 @@
 import { plural } from '../../src/base/plural.js';
-import { nameRange, rangePolicyName } from '../../src/model/range_policy.js';
+import { rangePolicyName } from '../../src/model/range_policy.js';
 import { leaderPolicyVersion, rangePolicyVersion } from '../../src/model/cluster_version.js';
 import { hasRefinedRules, refinedRulesName } from '../../src/model/placement_policy.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
@@ -22,10 +22,10 @@ import { type PlacementRules, plainRules, spreadDefault } from '../planning/rule
 import { planPolicy } from '../planning/rules/policy_plan.js';
 import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import type { Steps } from '../paced_work.js';
-import { toKeySpan } from '../state/hex_spans.js';
+import { nameRangeIn } from '../leader/keyspace_creation.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeSet } from '../state/state_records.js';
-import { rejectArgument, TypedFailure } from '../typed_failure.js';
+import { rejectArgument } from '../typed_failure.js';
 import { checkRanges, checkRangeSpace, checkRuleCount } from './range_checks.js';
 import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
 import type { LeaderContext } from './unary.js';
@@ -97,7 +97,7 @@ export function* checkRangeRules(
     try {
       checkPolicyFits(member, checkPolicy(rules));
     } catch (error) {
-      throw error instanceof TypedFailure ? error.about(nameRange(toKeySpan(range))) : error;
+      throw nameRangeIn(error, range);
     }
     yield member.state.stores.size;
   }

@@ -34,8 +34,8 @@ export function findPolicyWarnings(view: ClusterView): HealthWarning[] {
     }
   }
   if (unmet.length === listedIssuesMax && unmetCount > listedIssuesMax) {
-    const problem = `${plural(unmetCount - listedIssuesMax, 'more range does', 'more ranges do')} not meet the policy yet`;
-    unmet.push({ problem, command: 'skerry operator list' });
+    const more = plural(unmetCount - listedIssuesMax, 'more range does', 'more ranges do');
+    unmet.push({ problem: `${more} not meet the policy yet`, command: 'skerry operator list' });
   }
   return [...unmet, ...lowered];
 }

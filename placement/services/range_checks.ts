@@ -60,14 +60,14 @@ export function* checkRanges(ranges: Iterable<RangePolicy>, partitioning: Partit
 }
 
 export function rejectLargeRanges(): never {
-  const message = `the ranges of a policy must not exceed ${formatSize(rangeBytesMax)}: use shorter keys or fewer ranges`;
-  rejectArgument('ranges', 'RANGES_TOO_LARGE', message);
+  const problem = `the ranges of a policy must not exceed ${formatSize(rangeBytesMax)}`;
+  rejectArgument('ranges', 'RANGES_TOO_LARGE', `${problem}: use shorter keys or fewer ranges`);
 }
 
 export function checkRuleCount(count: number): void {
   if (count <= rangeRulesMax) return;
-  const message = `the ranges of a policy can have at most ${rangeRulesMax} different sets of rules: let more of them share one`;
-  rejectArgument('ranges', 'TOO_MANY_RULES', message);
+  const problem = `the ranges of a policy can have at most ${rangeRulesMax} different sets of rules`;
+  rejectArgument('ranges', 'TOO_MANY_RULES', `${problem}: let more of them share one`);
 }
 
 function checkKeys({ prefix, startKey, endKey }: RangePolicy, ordinal: number): KeySpan {

@@ -356,7 +356,7 @@ export class ClusterState {
     const before = this.shards.get(shard.shardId);
     if (before !== undefined && !epochIsNewer(shard.epoch, before.epoch)) return false;
     if (before !== undefined && before.keyspaceId !== shard.keyspaceId) return false;
-    if (this.isGone(shard)) return false;
+    if (this.wasMergedOrDropped(shard)) return false;
     const highest = Math.max(shard.shardId, ...shard.replicas.map((r) => r.replicaId));
     if (highest > reportedIdMax) return false;
     for (const { shardId } of shard.merge?.merged ?? []) {
@@ -374,7 +374,7 @@ export class ClusterState {
   }
 
   /** Detects a delayed report of a shard that was dropped, or whose keys a later version of another holds. */
-  isGone({ shardId, keyspaceId, startKey, epoch }: Shard): boolean {
+  wasMergedOrDropped({ shardId, keyspaceId, startKey, epoch }: Shard): boolean {
     if (this.shards.get(shardId) !== undefined) return false;
     if (this.wasDropped(keyspaceId) || this.keyspaces.get(keyspaceId)?.isDropped === true) return true;
     const holder = this.shards.at(keyspaceId, Buffer.from(startKey));

@@ -1,4 +1,4 @@
-import { countLeading } from '../../src/base/binary_search.js';
+import { countLeading } from '../../src/base/first_index.js';
 import { endsEarlier, type HexSpan, isBeforeEnd, subtractSpan } from './hex_spans.js';
 import { RecordTable } from './record_table.js';
 import type { KeyspaceSpan, OverrideChange, OverrideRecord, OverrideSpan } from './state_records.js';

@@ -12,3 +12,8 @@ export function firstIndex(count: number, holds: (index: number) => boolean): nu
   }
   return low;
 }
+
+/** Counts the leading items that pass a test. No later item may pass it. */
+export function countLeading<T>(items: readonly T[], passes: (item: T) => boolean): number {
+  return firstIndex(items.length, (index) => !passes(items[index] as T));
+}

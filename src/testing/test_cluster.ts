@@ -45,7 +45,6 @@ export class TestCluster extends Cluster {
   readonly #clients: ClientRuntime;
   /** The error of the first server that exited unexpectedly. */
   #failure: Error | null = null;
-  #isPartitioned = false;
 
   private constructor(clock: LiveClock, seed: number, stores: number) {
     super();
@@ -113,7 +112,6 @@ export class TestCluster extends Cluster {
     }
     const { net } = this.#cluster;
     net.healAll();
-    this.#isPartitioned = true;
     for (const group of named) {
       for (const from of group) for (const to of all) if (!group.includes(to)) net.cut(from, to);
     }
@@ -122,7 +120,6 @@ export class TestCluster extends Cluster {
   /** Removes the network partition. */
   heal(): void {
     this.#cluster.net.healAll();
-    this.#isPartitioned = false;
   }
 
   /**
@@ -135,7 +132,8 @@ export class TestCluster extends Cluster {
       throw invalidArgument('ms', 'OUT_OF_RANGE', `ms must be a number from 0 to ${advanceMsMax}`);
     }
     const untilMs = this.#clock.nowMs + ms;
-    const hasFault = this.#isPartitioned || this.#cluster.stores.some(({ runtime }) => runtime?.isPaused !== false);
+    const { net, stores } = this.#cluster;
+    const hasFault = net.cutCount > 0 || stores.some(({ runtime }) => runtime?.isPaused !== false);
     await this.#clock.jump(Math.min(ms, hasFault ? faultEdgeMs : jumpEdgeMs));
     for (;;) {
       const leftMs = untilMs - this.#clock.nowMs;

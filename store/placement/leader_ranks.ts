@@ -1,4 +1,4 @@
-import { countLeading } from '../../src/base/binary_search.js';
+import { countLeading } from '../../src/base/first_index.js';
 import { decodeRankedSpans, type RankedSpans } from '../../src/model/ranked_spans.js';
 import { type LeaderRanking, LeaderRankings } from '../../src/gen/skerry/v1/placement.js';
 import type { Engine } from '../../src/storage/engine.js';

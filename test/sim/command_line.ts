@@ -35,8 +35,8 @@ import { exitCodes } from './verdict.js';
  */
 const usage =
   'usage: npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]\n' +
-  '                       [--steps K] [--stores S] [--shards H] [--placement-losses L] [--focus NAME] [--scenario NAME]\n' +
-  '                       [--without LIMIT,COUNTER,...]\n' +
+  '                       [--steps K] [--stores S] [--shards H] [--placement-losses L]\n' +
+  '                       [--focus NAME] [--scenario NAME] [--without LIMIT,COUNTER,...]\n' +
   '       npm run sim -- --mutants [--seeds A..B]\n' +
   '       npm run sim -- placement [CASE]';
 
@@ -167,7 +167,12 @@ function printMarks(): void {
 function lineOf({ seed, failure, counts, hash, marks }: Outcome, realMs: number): string {
   const { answered, open, refused, faults, shards, merged, compared, transactions, virtualMs } = counts;
   const speed = (virtualMs / realMs).toFixed(0);
-  return `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ${faults} faults, ${shards} shards, ${merged} merged, ${compared} comparisons, ${transactions} transactions, ${marks.size} marks, ${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`;
+  return (
+    `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ` +
+    `${faults} faults, ${shards} shards, ${merged} merged, ${compared} comparisons, ` +
+    `${transactions} transactions, ${marks.size} marks, ` +
+    `${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`
+  );
 }
 
 /** Distributes the seeds among child processes. With --first, one failure stops the others. */

@@ -11,7 +11,7 @@ export class SimClock extends VirtualClock {
   }
 
   /**
-   * Lets time pass while all processes and the network stand still, which costs nothing. The timers that
+   * Advances the time as if all processes and the network were paused, so no event runs. The timers that
    * become due fire in the next advance().
    */
   skip(ms: number): void {

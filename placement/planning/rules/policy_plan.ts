@@ -142,8 +142,10 @@ function* findShortages(
 function findLabelShortage(loads: StoreLoads, rules: PlacementRules): string | null {
   const stores = [...loads.values()].map(({ store }) => store).filter((store) => hasLabels(store, rules.votersOn));
   const values = distinctValues(stores, rules.spread);
-  if (values < rules.spreadOver)
-    return `needs voters in ${rules.spreadOver} values of ${rules.spread}, but the stores that may hold them have ${values}`;
+  if (values < rules.spreadOver) {
+    const need = `needs voters in ${rules.spreadOver} values of ${rules.spread}`;
+    return `${need}, but the stores that may hold them have ${values}`;
+  }
   if (rules.leaderOn.length === 0 || stores.some((store) => leaderRank(rules, store) === 0)) return null;
   return `prefers a leader on ${describeRank(rules, 0)}, but no such store may hold its voters`;
 }

@@ -1,5 +1,5 @@
 import { must } from '../../../src/base/assert.js';
-import { countLeading } from '../../../src/base/binary_search.js';
+import { countLeading } from '../../../src/base/first_index.js';
 import type { RangeRules } from '../../../src/model/range_policy.js';
 import { type HexSpan, isBeforeEnd } from '../../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../../state/state_records.js';

@@ -6,7 +6,7 @@ export const openKeyspacesMax: number = 1_024;
 export const openStreamsMax: number = 100_000;
 /** How long a stream waits for the routes of its keyspace, before it sends its caller to another store. */
 export const streamOpenMs = 5_000;
-/** The shortest interval of heartbeats, and the longest one that a timer supports. */
+/** The shortest and the longest interval of heartbeats. */
 export const heartbeatMsMin = 100;
 export const heartbeatMsMax: number = 2 ** 31 - 1;
 /** How long the last response of a stream that has ended waits for its reader. The stream is then reset. */

@@ -87,8 +87,6 @@ export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]
   return `${lines.join('\n')}\n`;
 }
 
-export { formatSize } from '../../base/format_size.js';
-
 /** Formats events per second. A decimal keeps a low rate from looking like none. */
 export function formatRate(perSecond: number): string {
   return perSecond >= 0.05 && perSecond < 9.95 ? perSecond.toFixed(1) : perSecond.toFixed(0);

@@ -3,7 +3,7 @@ import { SkerryClient } from '../../../src/client/index.js';
 import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { SafetyError } from '../verdict.js';
 import { GatewayExchange } from './gateway_port.js';
-import { Lanes, Tally, workKeyspace, type WriteFate } from './lanes.js';
+import { Lanes, Tally, workKeyspace, type WriteStatus } from './lanes.js';
 
 /** They are in different shards, and every transaction increments both. */
 const keys = ['a-total', 'z-total'].map((key) => Buffer.from(key));
@@ -24,9 +24,9 @@ export class GatewayTransactions extends Lanes {
         const id = `transaction-${++this.#number}`;
         const beganMs = this.cluster.clock.nowMs;
         const known = await this.#transact(id);
-        const fate = known === 'open' ? await this.#resolve(id, beganMs) : known;
-        this.#tally.add(fate);
-        this.note(`${id} is ${known}, and then ${fate}`);
+        const resolved = known === 'open' ? await this.#resolve(id, beganMs) : known;
+        this.#tally.add(resolved);
+        this.note(`${id} is ${known}, and then ${resolved}`);
       });
     }
   }
@@ -43,7 +43,7 @@ export class GatewayTransactions extends Lanes {
     client.kill();
   }
 
-  async #transact(transactionId: string): Promise<WriteFate> {
+  async #transact(transactionId: string): Promise<WriteStatus> {
     const value = { keyspace: workKeyspace, timeoutMs: 4_000, transactionId, keys };
     const begin = wire.TransactionRequest.create({ request: { $case: 'begin', value } });
     const call = GatewayExchange.open(this.cluster, this.prng, 'transaction', begin);
@@ -69,7 +69,7 @@ export class GatewayTransactions extends Lanes {
     return totals !== null && isUnknown ? 'open' : 'refused';
   }
 
-  async #resolve(transactionId: string, beganMs: number): Promise<WriteFate> {
+  async #resolve(transactionId: string, beganMs: number): Promise<WriteStatus> {
     const request = { keyspace: workKeyspace, transactionId };
     for (;;) {
       const response = await GatewayExchange.open(this.cluster, this.prng, 'resolveTransaction', request)?.receive();

@@ -75,9 +75,9 @@ export function openKv(client: SimClient, keyspace: string): Promise<Kv> {
 }
 
 /** An open write may or may not be applied, and a refused one never is. */
-export type WriteFate = 'applied' | 'open' | 'refused';
+export type WriteStatus = 'applied' | 'open' | 'refused';
 
-export async function findFate(write: Promise<unknown>): Promise<WriteFate> {
+export async function awaitStatus(write: Promise<unknown>): Promise<WriteStatus> {
   try {
     await write;
     return 'applied';
@@ -87,12 +87,12 @@ export async function findFate(write: Promise<unknown>): Promise<WriteFate> {
   }
 }
 
-/** Counts the increments of a counter by their fate. */
+/** Counts the increments of a counter by their status. */
 export class Tally {
   readonly #counts = { applied: 0, open: 0, refused: 0 };
 
-  add(fate: WriteFate): void {
-    this.#counts[fate]++;
+  add(status: WriteStatus): void {
+    this.#counts[status]++;
   }
 
   /** @throws SafetyError */

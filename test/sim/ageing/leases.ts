@@ -1,7 +1,7 @@
 import type { Kv, Lease } from '../../../src/client/index.js';
 import { orNull } from '../scenarios/stage.js';
 import { LivenessError, SafetyError } from '../verdict.js';
-import { findFate, Lanes, openKv, workKeyspace } from './lanes.js';
+import { awaitStatus, Lanes, openKv, workKeyspace } from './lanes.js';
 
 /** Clocks may differ by a quarter of it. */
 const ttl = 8_000;
@@ -39,7 +39,7 @@ export class Leases extends Lanes {
     for (let steps = this.prng.int(2, 20); steps > 0 && !this.isStopped && isHeld(lease); steps--) {
       if (keys.length < entriesMax) {
         const key = `${this.pick(['a', 'z'])}-leased-${++this.#number}`;
-        if ((await findFate(kv.set(key, 1, { lease }))) === 'applied') keys.push(key);
+        if ((await awaitStatus(kv.set(key, 1, { lease }))) === 'applied') keys.push(key);
       }
       await client.pause(this.prng.random() * 2_000);
       if (keys.length > 0) await this.#read(kv, lease, this.pick(keys));

@@ -25,7 +25,9 @@ const limitPatches = Object.entries(smallLimits).flatMap(([file, limits]) =>
   [...new Set(Object.keys(limits).map((name) => name.replace(/\..*/, '')))].map((name) => ({
     file,
     find: `export const ${name} = `,
-    replace: `simulated.limits.set('${name}', { get: () => ${name}, set: (to) => (${name} = to) }); export let ${name} = `,
+    replace:
+      `simulated.limits.set('${name}', { get: () => ${name}, set: (to) => (${name} = to) }); ` +
+      `export let ${name} = `,
   })),
 );
 

@@ -1,6 +1,7 @@
-import { type SkerryClient } from '../../../src/client/index.js';
+import { must } from '../../../src/base/assert.js';
+import type { SkerryClient } from '../../../src/client/index.js';
 import { SafetyError } from '../verdict.js';
-import { findFate, Lanes } from './lanes.js';
+import { awaitStatus, Lanes } from './lanes.js';
 
 const prefix = 'bulk-';
 const batchEntriesMax = 60;
@@ -20,8 +21,8 @@ export class MassExpiry extends Lanes {
       const expireInMs = this.prng.int(ttlMs.least, ttlMs.most);
       const keys = Array.from({ length: this.prng.int(1, batchEntriesMax) }, (_, at) => `${prefix}${batch}-${at}`);
       const client = await skerry;
-      const fates = await Promise.all(keys.map((key) => findFate(client.set(key, 'v', { expireInMs }))));
-      this.note(`${fates.filter((fate) => fate === 'applied').length} entries expire in ${expireInMs} ms`);
+      const statuses = await Promise.all(keys.map((key) => awaitStatus(client.set(key, 'v', { expireInMs }))));
+      this.note(`${statuses.filter((status) => status === 'applied').length} entries expire in ${expireInMs} ms`);
     });
   }
 
@@ -29,7 +30,7 @@ export class MassExpiry extends Lanes {
     const { clock } = this.cluster;
     await clock.advance(2 * ttlMs.most);
     const findVisible = async (): Promise<string | null> => {
-      for await (const { key } of (await this.#skerry)?.scan() ?? []) {
+      for await (const { key } of (await must(this.#skerry, 'the writer')).scan()) {
         if (key.includes(prefix)) return key.toString();
       }
       return null;

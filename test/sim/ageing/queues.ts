@@ -2,10 +2,9 @@ import { must } from '../../../src/base/assert.js';
 import type { Kv } from '../../../src/client/index.js';
 import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import type { SimCluster } from '../cluster.js';
-import { expectRecovery } from '../scenarios/stage.js';
 import { LivenessError, SafetyError } from '../verdict.js';
 import { GatewayExchange } from './gateway_port.js';
-import { findFate, Lanes, openKv, workKeyspace, type WriteFate } from './lanes.js';
+import { awaitStatus, Lanes, openKv, workKeyspace, type WriteStatus } from './lanes.js';
 
 const queues = ['first', 'second'];
 const visibilityTimeout = 2_000;
@@ -15,7 +14,7 @@ const backoff = [100];
 const consumerLifeMs = { least: 2_000, most: 10_000 };
 
 interface Message {
-  fate: WriteFate;
+  status: WriteStatus;
   readonly attempts: Set<number>;
   isHandled: boolean;
 }
@@ -62,19 +61,19 @@ export class Queues extends Lanes {
       }
       await clock.resolve(consumer.stop());
     }
-    await expectRecovery(this.cluster, () => (this.running > 0 ? 'a consumer still runs' : null));
-    for (const [number, { fate, attempts, isHandled }] of this.#messages.entries()) {
-      if (fate === 'applied' && !isHandled) throw new SafetyError(`message ${number} was never handled`);
-      if (fate === 'refused' && attempts.size > 0) throw new SafetyError(`message ${number} was refused and delivered`);
+    for (const [number, { status, attempts, isHandled }] of this.#messages.entries()) {
+      if (status === 'applied' && !isHandled) throw new SafetyError(`message ${number} was never handled`);
+      if (status === 'refused' && attempts.size > 0)
+        throw new SafetyError(`message ${number} was refused and delivered`);
     }
   }
 
   async #produce(kv: Kv): Promise<void> {
-    const message: Message = { fate: 'open', attempts: new Set(), isHandled: false };
+    const message: Message = { status: 'open', attempts: new Set(), isHandled: false };
     const number = this.#messages.push(message) - 1;
     const delay = this.prng.chance(0.3) ? this.prng.int(1, 3_000) : 0;
-    message.fate = await findFate(kv.enqueue(this.pick(queues), number, { delay }));
-    this.note(`message ${number} is ${message.fate}`);
+    message.status = await awaitStatus(kv.enqueue(this.pick(queues), number, { delay }));
+    this.note(`message ${number} is ${message.status}`);
   }
 
   #deliver(number: number, attempt: number, succeeds: boolean): void {

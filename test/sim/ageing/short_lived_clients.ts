@@ -4,7 +4,7 @@ import { expectRecovery, orNull } from '../scenarios/stage.js';
 import type { SimClock } from '../sim_clock.js';
 import { LivenessError } from '../verdict.js';
 import { keyspaceName } from '../workload.js';
-import { findFate, Lanes, openKv, Tally } from './lanes.js';
+import { awaitStatus, Lanes, openKv, Tally } from './lanes.js';
 
 /** The counters are spread over the shards of both kinds of keyspace. */
 const counters = ['a-visits', 'key-5-visits', 'z-visits'];
@@ -43,7 +43,7 @@ export class ShortLivedClients extends Lanes {
   /** It lets time pass, so it must follow the checks of the other workloads. @throws LivenessError */
   async checkOldClient(clock: SimClock): Promise<void> {
     const kv = await clock.resolve(must(this.#old, 'the old client'));
-    const writeAll = (): Promise<string[]> => Promise.all(counters.map((key) => findFate(kv.increment(key))));
+    const writeAll = (): Promise<string[]> => Promise.all(counters.map((key) => awaitStatus(kv.increment(key))));
     for (let writes = 0; writes < calmWrites; writes++) {
       clock.skip(writeIntervalMs);
       await clock.resolve(writeAll());
@@ -58,9 +58,9 @@ export class ShortLivedClients extends Lanes {
       await clock.advance(100);
       victim.kill();
       victim.boot();
-      const fates = await clock.resolve(writing);
-      if (fates.every((fate) => fate === 'applied')) continue;
-      throw new LivenessError(`a failover in a calm cluster leaves the writes of an old client ${fates.join(', ')}`);
+      const statuses = await clock.resolve(writing);
+      if (statuses.every((status) => status === 'applied')) continue;
+      throw new LivenessError(`a failover in a calm cluster leaves the writes of an old client ${statuses.join(', ')}`);
     }
   }
 
@@ -73,8 +73,8 @@ export class ShortLivedClients extends Lanes {
   }
 
   async #increment(kv: Kv, key: string): Promise<void> {
-    const fate = await findFate(kv.increment(key));
-    this.#tally.add(fate);
-    this.note(`an increment of ${key} is ${fate}`);
+    const status = await awaitStatus(kv.increment(key));
+    this.#tally.add(status);
+    this.note(`an increment of ${key} is ${status}`);
   }
 }

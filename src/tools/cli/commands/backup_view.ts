@@ -1,7 +1,8 @@
 import { allChunks, entryChunks, type NamedManifest } from '../../backup/manifest.js';
 import { planBackup, type RestoreWindow } from '../../backup/restore_plan.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
-import { formatSize, type Column } from '../output.js';
+import { type Column } from '../output.js';
+import { formatSize } from '../../../base/format_size.js';
 import { formatTime } from '../time_text.js';
 
 export type BackupView = ReturnType<typeof describeBackup>;

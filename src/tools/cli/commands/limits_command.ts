@@ -3,7 +3,8 @@ import { parseSize } from '../../../base/size_text.js';
 import type { KeyspaceLimitsStatus } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { formatSize, type Column, printOne } from '../output.js';
+import { type Column, printOne } from '../output.js';
+import { formatSize } from '../../../base/format_size.js';
 
 const rateMax = 2 ** 32 - 1;
 

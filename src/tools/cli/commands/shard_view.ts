@@ -2,7 +2,8 @@ import { formatSpan } from '../../../model/range_policy.js';
 import type { ShardStatus } from '../../../gen/skerry/v1/admin.js';
 import { Partitioning, ReplicaRole } from '../../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
-import { formatRate, formatSize, type Column, enumName } from '../output.js';
+import { formatRate, type Column, enumName } from '../output.js';
+import { formatSize } from '../../../base/format_size.js';
 
 export type ShardView = ReturnType<typeof shardView>;
 

@@ -16,7 +16,8 @@ import { bytesToJson } from '../byte_text.js';
 import { wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { keyPreviewBytesMax, damagedShardsShownMax } from '../limits.js';
-import { formatSize, printJson, table, wantsJson, write, type Column } from '../output.js';
+import { printJson, table, wantsJson, write, type Column } from '../output.js';
+import { formatSize } from '../../../base/format_size.js';
 import { plural } from '../../../base/plural.js';
 
 /** `skerry store inspect DIR` shows a stopped store's data directory without modifying it. */

@@ -5,7 +5,8 @@ import { type AdminClient, SkerryError } from '../../../client/index.js';
 import { ActivityOrder, RequestRates } from '../../../gen/skerry/v1/activity.js';
 import { adminCommand, wholeNumber } from '../command_context.js';
 import { describeError } from '../command_errors.js';
-import { formatSize, type Column, formatRate, print, table, wantsJson, writeRaw } from '../output.js';
+import { type Column, formatRate, print, table, wantsJson, writeRaw } from '../output.js';
+import { formatSize } from '../../../base/format_size.js';
 import { unlessAborted } from '../unless_aborted.js';
 import { addFilterOptions, type FilterFlags, formatMs, keyCell, keyView, toFilter } from './activity_text.js';
 
