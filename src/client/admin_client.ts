@@ -474,6 +474,7 @@ export class AdminClient {
   async removeReplicaOverrides(keyspace: string, selection: OverrideSelection): Promise<number> {
     checkOptionNames(selection, overrideSelectionNames);
     const { overrideId = 0, shardId = 0, all = false } = selection;
+    if (typeof all !== 'boolean') throw invalidArgument('all', 'WRONG_TYPE', 'all must be true or false');
     validateWholeNumber(overrideId, 'overrideId', 0, Number.MAX_SAFE_INTEGER);
     validateWholeNumber(shardId, 'shardId', 0, Number.MAX_SAFE_INTEGER);
     await this.#requireVersion(rangePolicyVersion, 'removing an override');

@@ -40,12 +40,21 @@ export function encodeRanges(ranges: readonly PolicyRange[] | undefined): RangeP
 function encodeRange(range: PolicyRange): RangePolicy {
   checkOptionNames(range, rangeNames);
   for (const name of ['voters', 'spreadOver'] as const) validateWholeNumber(range[name] ?? 0, name, 0, 2 ** 32 - 1);
+  checkLabelRules(range);
   const encode = (field: 'prefix' | 'start' | 'end'): Buffer => {
     const key = range[field] ?? '';
     if (!isList(key)) return toKeyBytes(key, field);
     return field === 'prefix' ? KeyCodec.whole.encodePrefix(key) : KeyCodec.whole.encode(key);
   };
   return toRangePolicy({ prefix: encode('prefix'), startKey: encode('start'), endKey: encode('end') }, range);
+}
+
+/** The encoder would take a string for a list of its characters, which no store has as a label. */
+function checkLabelRules({ votersOn, leaderOn, leaderFallbacks, neverLead, learners }: PolicyRange): void {
+  const selectors = [...(leaderFallbacks?.selectors ?? []), ...(neverLead?.selectors ?? []), ...(learners ?? [])];
+  const rules = [...(votersOn ?? []), ...(leaderOn ?? []), ...selectors.flatMap(({ on }) => on)];
+  if (rules.every(({ values }) => isList(values))) return;
+  throw invalidArgument('values', 'WRONG_TYPE', "a label rule needs a list, as in { key: 'zone', values: ['a'] }");
 }
 
 export function decodeRanges({ ranges }: RangePolicies): PolicyRange[] {

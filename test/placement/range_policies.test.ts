@@ -170,6 +170,16 @@ t.test('mistakes in ranges are rejected with their cause', async (t) => {
     message: /scatters/,
   });
   await assertRejects(t, create({}), { details: { reason: 'TOO_FEW_STORES' }, message: /prefix a: 3 replicas need/ });
+  const wrongType = { details: { reason: 'WRONG_TYPE' } };
+  const on = [{ key: 'zone', values: 'z1' as never }];
+  for (const rules of [{ votersOn: on }, { learners: [{ count: 1, on }] }, { neverLead: { selectors: [{ on }] } }]) {
+    await assertRejects(t, create({ policy: { ...policy, ranges: [{ prefix: 'a', ...rules }] } }), wrongType);
+  }
+  await assertRejects(
+    t,
+    admin((a) => a.removeReplicaOverrides(keyspaceName, { all: 'false' as never })),
+    wrongType,
+  );
   const many = Array.from({ length: rangesMax + 1 }, (_, at) => ({ prefix: ['tenant', at], voters: 5 }));
   await assertRejects(t, create({ policy: { ...policy, ranges: many } }), { details: { reason: 'TOO_MANY_RANGES' } });
   const plan = await admin((a) => a.setKeyspacePolicy(keyspaceName, { ...policy, ranges: many.slice(1) }, true));
