@@ -225,10 +225,12 @@ export class LeaderWork {
     tasks.every(slowCheckMs, () => this.#checkSlowStores());
     tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.scheduleInSteps(() => this.#beginPlanning()));
     tasks.every(allowanceIntervalMs, () => this.#updateAllowances());
-    // A shard that has reported since the election may be on its way into the state.
-    const isDeleted = (id: number): boolean =>
-      this.view.state.shards.get(id) === undefined && this.view.status(id) === undefined;
-    tasks.start(this.view.leaders.forgetDeleted(isDeleted));
+    tasks.start(this.view.leaders.forgetDeleted((shardId) => this.#isDeleted(shardId)));
+  }
+
+  /** A shard that has reported since the election may be on its way into the state. */
+  #isDeleted(shardId: number): boolean {
+    return this.view.state.shards.get(shardId) === undefined && this.view.status(shardId) === undefined;
   }
 
   /** Whether enough ids for an operator on the shard are available. If not, requests more. */

@@ -137,7 +137,6 @@ export class StoreAdmission {
 }
 
 function setsExpiry(mutation: Mutation): boolean {
-  const inMs = 'expireInMs' in mutation ? mutation.expireInMs : 0;
-  const atMs = 'expiresAtMs' in mutation ? mutation.expiresAtMs : 0;
-  return (inMs ?? 0) > 0 || (atMs ?? 0) > 0;
+  if ('expireInMs' in mutation && mutation.expireInMs > 0) return true;
+  return 'expiresAtMs' in mutation && mutation.expiresAtMs > 0;
 }
