@@ -92,7 +92,7 @@ func (a *Atomic) encodeKey(key Key) []byte {
 
 // Commit sends the write. A failed check is not an error, so the caller must test [AtomicResult.Applied]. Each
 // call of Commit is a new write, which its own retries apply at most once.
-func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
+func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 	if a.err != nil {
 		return AtomicResult{}, a.err
 	}
@@ -120,7 +120,7 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 		return AtomicResult{}, err
 	}
 	var response gatewaypb.WriteResponse
-	defer func() { finish(Revision(response.Revision)) }()
+	defer func() { finish(Revision(response.Revision), err) }()
 	if e, mayBeApplied := a.client.callGateway(ctx, "Write", request, &response); mayBeApplied {
 		return AtomicResult{}, afterUncertainAttempt(e)
 	} else if e != nil {

@@ -26,6 +26,8 @@ type Lease struct {
 
 	mu      sync.Mutex
 	entries map[string]leasedEntry
+	// rewrites has the keys with a write in flight, and the entries with an unconfirmed write.
+	rewrites map[string]*rewrites
 	// adding is the number of new keys whose writes are in flight.
 	adding int
 	// safeUntil is at most that of any entry, and expiry fires then. It is zero without entries.
@@ -36,6 +38,8 @@ type Lease struct {
 type leasedEntry struct {
 	revision  uint64
 	safeUntil time.Time
+	// isOutdated says that a renewal has found another revision, which may be that of the lease's own write.
+	isOutdated bool
 }
 
 // Lease creates a lease. Its entries expire within ttl after this process has died or was disconnected. The minimum
@@ -53,6 +57,7 @@ func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	}
 	l := &Lease{client: c, ttl: ttl, safeFor: time.Duration(response.ValidForMs) * time.Millisecond}
 	l.overdue, l.finished, l.entries = make(chan struct{}, 1), make(chan struct{}), map[string]leasedEntry{}
+	l.rewrites = map[string]*rewrites{}
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
 	l.expiry = time.AfterFunc(ttl, l.checkExpiry)
 	c.leases.Store(l, nil)
@@ -133,21 +138,34 @@ func (l *Lease) listEntries() (entries []*gatewaypb.LeasedEntry) {
 
 func (l *Lease) renew() {
 	request := &gatewaypb.RenewLeaseRequest{Keyspace: l.client.config.Keyspace, TtlMs: uint32(l.ttl.Milliseconds())}
-	if request.Entries = l.listEntries(); len(request.Entries) == 0 || l.Context().Err() != nil {
+	if request.Entries = l.listEntries(); l.Context().Err() != nil {
 		return
 	}
 	var response gatewaypb.RenewLeaseResponse
-	var sentAt time.Time
+	if len(request.Entries) == 0 {
+		// The time of an entry that has left the lease must not end it.
+		l.recordRenewal(nil, &response, time.Time{})
+	} else if sentAt, ok := l.call("RenewLease", request, &response); ok {
+		l.recordRenewal(request.Entries, &response, sentAt)
+		l.recognizeRewrites()
+	}
+}
+
+// call tries the stores until one responds, and returns when it sent that attempt. A failure ends the lease.
+func (l *Lease) call(method string, request, response any) (sentAt time.Time, ok bool) {
 	e, _ := l.client.failOver(l.ctx, 0, func(_ *store, conn *connection) error {
 		ctx, cancel := context.WithTimeout(l.ctx, min(max(l.ttl/renewalsPerTTL, leaseAttemptMin), gatewayAttemptMax))
 		defer cancel()
 		sentAt = time.Now()
-		return conn.Invoke(ctx, gatewayService+"RenewLease", request, &response)
+		return conn.Invoke(ctx, gatewayService+method, request, response)
 	})
 	if e != nil {
 		l.end(&Error{Code: ErrLeaseLost, Message: e.Message})
-		return
 	}
+	return sentAt, e == nil
+}
+
+func (l *Lease) recordRenewal(entries []*gatewaypb.LeasedEntry, response *gatewaypb.RenewLeaseResponse, sentAt time.Time) {
 	dropped := map[int]bool{}
 	for _, index := range response.Dropped {
 		dropped[int(index)] = true
@@ -155,14 +173,15 @@ func (l *Lease) renew() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.checkExpiryLocked()
-	for i, sent := range request.Entries {
+	for i, sent := range entries {
 		switch key := string(sent.Key); {
 		// The entry was written again meanwhile.
 		case l.entries[key].revision != sent.Revision:
 		case dropped[i]:
-			delete(l.entries, key)
+			l.entries[key] = leasedEntry{sent.Revision, l.entries[key].safeUntil, true}
+			l.settleLocked(key)
 		default:
-			l.entries[key] = leasedEntry{sent.Revision, sentAt.Add(time.Duration(response.ValidForMs) * time.Millisecond)}
+			l.entries[key] = leasedEntry{sent.Revision, sentAt.Add(time.Duration(response.ValidForMs) * time.Millisecond), false}
 		}
 	}
 	l.safeUntil = time.Time{}
@@ -185,103 +204,9 @@ func (l *Lease) deleteEntries(entries []*gatewaypb.LeasedEntry) error {
 	return nil
 }
 
-// beginWrite reserves room for the keys of a write. finish takes its revision, or 0 if it has failed. An entry that
-// a failed write has created anyway expires by itself.
-func (l *Lease) beginWrite(keys []string) (finish func(Revision), _ error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.checkExpiryLocked(); l.ctx.Err() != nil {
-		const message = "the lease has ended: create a new one and write its entries again"
-		return nil, &Error{Code: ErrFailedPrecondition, Message: message, Details: map[string]string{"reason": "LEASE_OVER"}}
-	}
-	added := 0
-	for _, key := range keys {
-		if _, isKnown := l.entries[key]; !isKnown {
-			added++
-		}
-	}
-	if len(l.entries)+l.adding+added > leaseEntriesMax {
-		// A renewal drops the entries that were deleted, so that a retry can succeed.
-		l.renewSoon()
-		return nil, invalidArgument("lease", "LEASE_FULL", "a lease can have %d entries: use several leases", leaseEntriesMax)
-	}
-	l.adding += added
-	sentAt := time.Now()
-	return func(revision Revision) {
-		l.finishWrite(keys, added, leasedEntry{uint64(revision), sentAt.Add(l.safeFor)})
-	}, nil
-}
-
-func (l *Lease) finishWrite(keys []string, added int, written leasedEntry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.adding -= added; written.revision == 0 {
-		return
-	}
-	if l.ctx.Err() != nil {
-		var late []*gatewaypb.LeasedEntry
-		for _, key := range keys {
-			late = append(late, &gatewaypb.LeasedEntry{Key: []byte(key), Revision: written.revision})
-		}
-		go func() {
-			if err := l.deleteEntries(late); err != nil {
-				l.client.config.Logger.Warn("skerry: a write outlasted its lease", "error", err)
-			}
-		}()
-		return
-	}
-	for _, key := range keys {
-		if l.entries[key].revision < written.revision {
-			l.entries[key] = written
-		}
-	}
-	l.shortenLocked(written.safeUntil)
-	// The response was slow, so a renewal is already due.
-	if time.Until(written.safeUntil) <= l.safeFor-l.ttl/renewalsPerTTL {
-		l.renewSoon()
-	}
-}
-
 func (l *Lease) renewSoon() {
 	select {
 	case l.overdue <- struct{}{}:
 	default:
 	}
-}
-
-// leasedKeys has the lease of each encoded key that a write attaches to one.
-type leasedKeys map[string]*Lease
-
-func (k leasedKeys) record(m mutation) {
-	if m.lease == nil {
-		delete(k, string(m.Key))
-	} else {
-		k[string(m.Key)] = m.lease
-	}
-}
-
-// beginWrite calls [Lease.beginWrite] for each of the leases.
-func (k leasedKeys) beginWrite(c *Client) (finish func(Revision), _ error) {
-	byLease := map[*Lease][]string{}
-	for key, lease := range k {
-		if lease.client != c {
-			return nil, invalidArgument("lease", "OTHER_CLIENT", "a write can use only the leases of its own client")
-		}
-		byLease[lease] = append(byLease[lease], key)
-	}
-	var begun []func(Revision)
-	finish = func(revision Revision) {
-		for _, finishOne := range begun {
-			finishOne(revision)
-		}
-	}
-	for lease, keys := range byLease {
-		finishOne, err := lease.beginWrite(keys)
-		if err != nil {
-			finish(0)
-			return nil, err
-		}
-		begun = append(begun, finishOne)
-	}
-	return finish, nil
 }

@@ -67,7 +67,7 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 	return int64(binary.BigEndian.Uint64(findings[0].Counter)), nil
 }
 
-func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, lease *Lease, wantsReport bool) (revision Revision, _ []*kvpb.Finding, _ error) {
+func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, lease *Lease, wantsReport bool) (revision Revision, _ []*kvpb.Finding, failure error) {
 	op, err := newOperation(key)
 	if err != nil {
 		return 0, nil, err
@@ -78,11 +78,15 @@ func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, le
 		return 0, nil, err
 	}
 	if lease != nil {
-		finish, err := leasedKeys{string(mutation.Key): lease}.beginWrite(c)
+		value := Value{Tag: TagCounter}
+		if set, isSet := mutation.Op.(*kvpb.Mutation_Set); isSet {
+			value = Value{Tag(mutation.Tag), set.Set}
+		}
+		finish, err := leasedKeys{string(mutation.Key): {lease, value}}.beginWrite(c)
 		if err != nil {
 			return 0, nil, err
 		}
-		defer func() { finish(revision) }()
+		defer func() { finish(revision, failure) }()
 	}
 	if op.mutation, err = proto.Marshal(mutation); err != nil {
 		return 0, nil, &Error{Code: ErrInternal, Message: err.Error(), cause: err}

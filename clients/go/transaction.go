@@ -169,7 +169,7 @@ func (t *transaction) attempt(ctx context.Context, tx *Tx) (*gatewaypb.Transacti
 	if ctx.Err() != nil {
 		return nil, &Error{Code: ErrAborted, Message: "the function of the transaction did not return in time", Retryable: true}
 	}
-	finish := func(Revision) {}
+	finish := func(Revision, error) {}
 	if bodyError = cmp.Or(bodyError, tx.invalidWrite); bodyError == nil {
 		finish, bodyError = tx.leased.beginWrite(t.client)
 	}
@@ -177,16 +177,15 @@ func (t *transaction) attempt(ctx context.Context, tx *Tx) (*gatewaypb.Transacti
 		// The error may be the result of inconsistent reads. The store then asks for another attempt.
 		return tx.exchange(&gatewaypb.TransactionRequest{Request: &gatewaypb.TransactionRequest_Rollback{Rollback: true}})
 	}
-	var revision uint64
-	defer func() { finish(Revision(revision)) }()
 	request := tx.takeWrites()
 	request.Request = &gatewaypb.TransactionRequest_Commit{Commit: true}
 	response, err := tx.exchange(request)
 	if err != nil && tx.hasWritten && gatewayError(err).MayBeApplied {
-		revision, err = t.resolve(ctx, gatewayError(err))
+		revision, err := t.resolve(ctx, gatewayError(err))
+		finish(Revision(revision), err)
 		return nil, err
 	}
-	revision = response.GetCommitted().GetRevision()
+	finish(Revision(response.GetCommitted().GetRevision()), nil)
 	return response, err
 }
 

@@ -10,6 +10,7 @@ import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/
 import { readRevision } from '../../src/net/wire/row_codec.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
+import { findPriority } from '../kv/write_priority.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import {
   busyRetryAfterMs,
@@ -61,7 +62,8 @@ type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
  *
  * Two kinds of writes never wait here, which rules out deadlocks. A write of a transaction that has a
  * reservation proceeds immediately. A step of two-phase commit without one fails, because it may hold locks
- * elsewhere.
+ * elsewhere. Renewals do not wait either, because a slow reader would otherwise end leases and locks. They
+ * keep the revision of their entry, so they cause no conflict.
  *
  * A client also reserves keys for a caller whose checked writes keep failing (retry_turns.ts). Such a
  * reservation can admit every write of its session to those keys, because the caller's retry waits behind
@@ -127,6 +129,10 @@ export class Reservations {
   admit(call: KvCall, write: ShardWrite, propose: () => void): void {
     const queue = this.#queues.get(call.op.shardId);
     const { step } = write;
+    if (step === null && findPriority(write) === 'upkeep') {
+      propose();
+      return;
+    }
     const footprint = {
       // Read locks would block a waiting writer, just as write locks block a reader.
       reads: takesLocks(step) ? toMapKeys(write.checkKeys) : emptyKeySet,

@@ -9,7 +9,8 @@ import {
   validatePositiveInteger,
 } from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
-import type { Lease } from '../recipes/locks/lease.js';
+import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
+import { findUnconfirmed, type Fingerprints } from '../recipes/locks/unconfirmed_writes.js';
 import type { ClientMutation } from '../core/mutations.js';
 import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
@@ -190,8 +191,9 @@ export class Atomic<V = unknown> {
 
   /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
-    const started: ((revision: number | null) => void)[] = [];
+    const started: EndLeaseWrite[] = [];
     let revision: number | null = null;
+    let unconfirmed: Fingerprints | undefined;
     try {
       for (const [lease, keys] of this.#leased) started.push(lease.begin(keys));
       const response = await this.#scope.client.write(
@@ -203,9 +205,10 @@ export class Atomic<V = unknown> {
       for (const { type, key } of this.#mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
       return response;
     } catch (error) {
+      if (started.length > 0) unconfirmed = findUnconfirmed(error, this.#mutations);
       throw explainCounterError(error, this.#scope.keys, this.#mutations);
     } finally {
-      for (const end of started) end(revision);
+      for (const end of started) end(revision, unconfirmed);
     }
   }
 }

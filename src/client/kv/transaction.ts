@@ -1,7 +1,8 @@
 import { revisionText } from '../../net/wire/row_codec.js';
 import { checkOptionNames, noOptions, type OperationOptions, rejectMaxStaleness } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
-import type { Lease } from '../recipes/locks/lease.js';
+import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
+import { findUnconfirmed } from '../recipes/locks/unconfirmed_writes.js';
 import type { ClientMutation } from '../core/mutations.js';
 import type { BaseTransactionOptions } from '../core/raw_types.js';
 import type { RawTransaction } from '../core/transactions/raw_transaction.js';
@@ -190,8 +191,8 @@ export async function runTransaction<V, T>(
   { readOnly = false, ...options }: TransactionOptions & BaseTransactionOptions = noOptions,
 ): Promise<Committed<T>> {
   let mutations: AttemptState['mutations'] = [];
-  const leaseWrites: ((revision: number | null) => void)[] = [];
-  const endLeaseWrites = (revision: number | null): void => leaseWrites.splice(0).forEach((end) => end(revision));
+  const leaseWrites: EndLeaseWrite[] = [];
+  const endLeaseWrites: EndLeaseWrite = (...outcome) => leaseWrites.splice(0).forEach((end) => end(...outcome));
   let hasFailed = false;
   const attempt = async (raw: RawTransaction): Promise<T> => {
     endLeaseWrites(null);
@@ -211,7 +212,7 @@ export async function runTransaction<V, T>(
     return committed;
   } catch (error) {
     hasFailed = true;
-    endLeaseWrites(null);
+    if (leaseWrites.length > 0) endLeaseWrites(null, findUnconfirmed(error, mutations));
     throw explainCounterError(error, KeyCodec.whole, mutations);
   }
 }

@@ -41,6 +41,10 @@ export class Leases extends Lanes {
         const key = `${this.pick(['a', 'z'])}-leased-${++this.#number}`;
         if ((await awaitStatus(kv.set(key, 1, { lease }))) === 'applied') keys.push(key);
       }
+      if (keys.length > 0 && this.prng.chance(0.3)) {
+        // Some of these rewrites are applied after they have timed out.
+        await awaitStatus(kv.set(this.pick(keys), steps, { lease, timeoutMs: this.prng.int(1, 50) }));
+      }
       await client.pause(this.prng.random() * 2_000);
       if (keys.length > 0) await this.#read(kv, lease, this.pick(keys));
     }

@@ -12,7 +12,7 @@ from skerry._cluster import Cluster
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, encode_key
-from skerry._lease import AsyncLease, BaseLease, Keeper, to_expiry_ms, write_leased
+from skerry._lease import AsyncLease, BaseLease, Keeper, LeasedPut, to_expiry_ms, write_leased
 from skerry._lock import AsyncLock
 from skerry._lock_holders import HolderWatch, LockHolder, to_holder
 from skerry._nested_writes import check_range_deletion, check_write
@@ -122,7 +122,7 @@ class AsyncClient:
         async def send() -> int:
             return (await self._router.execute(encoded, write, len(data), deadline - now())).write.revision
 
-        return await write_leased({encoded: lease}, deadline, send, int)
+        return await write_leased({encoded: LeasedPut(lease, data, tag)}, deadline, send, int)
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""

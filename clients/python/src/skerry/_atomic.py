@@ -9,7 +9,7 @@ from skerry._arguments import Duration, to_ttl_ms, to_whole_number
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, decode_key, encode_key
-from skerry._lease import BaseLease, to_expiry_ms, write_leased
+from skerry._lease import BaseLease, LeasedPut, to_expiry_ms, write_leased
 from skerry._limits import ATOMIC_TIMEOUT_MAX, MESSAGE_BYTES_MAX
 from skerry._nested_writes import check_write
 from skerry._proto.gateway_pb2 import WriteRequest, WriteResponse
@@ -51,7 +51,7 @@ class AtomicBuilder:
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
         self._request = WriteRequest(keyspace=gateway.cluster.keyspace)
-        self._leases: dict[bytes, BaseLease] = {}
+        self._leases: dict[bytes, LeasedPut] = {}
 
     def check(self: Builder, key: Key, revision: int | None) -> Builder:
         """Requires that the entry has this revision, or with None that it does not exist."""
@@ -70,7 +70,7 @@ class AtomicBuilder:
         encoded, (data, tag) = encode_key(key), encode_value(value)
         self._request.mutations.add(key=encoded, put=data, tag=tag, ttl_ms=to_expiry_ms(self._gateway, ttl, lease))
         if lease is not None:
-            self._leases[encoded] = lease
+            self._leases[encoded] = LeasedPut(lease, data, tag)
         return self
 
     def delete(self: Builder, key: Key) -> Builder:

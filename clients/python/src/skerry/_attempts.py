@@ -14,7 +14,7 @@ from skerry._arguments import Duration
 from skerry._duplex import Duplex
 from skerry._errors import SkerryError, closed_error, final_error, invalid_argument, timeout_error
 from skerry._gateway import Failover, Gateway
-from skerry._lease import BaseLease, write_leased
+from skerry._lease import LeasedPut, write_leased
 from skerry._nested_writes import ReadSet
 from skerry._proto import gateway_pb2 as pb
 from skerry._reads import to_entry
@@ -54,7 +54,7 @@ class Attempt:
         self.reads = reads
         self.declared = to_entry(first.results[0]) if first.results else None
         """The entry of the key of update()."""
-        self.leases: dict[bytes, BaseLease] = {}
+        self.leases: dict[bytes, LeasedPut] = {}
         self.has_written = self.is_ended = self.is_commit_sent = False
         self.calls = 0
         # Each of these ends the attempt: the request for the next one, and an error of the stream.

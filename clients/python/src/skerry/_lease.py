@@ -3,16 +3,25 @@
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds, to_ttl_ms, to_wait
 from skerry._errors import SkerryError, invalid_argument
 from skerry._gateway import Gateway
 from skerry._proto import gateway_pb2 as pb
+from skerry._rewrites import Rewrites
 from skerry._runtime import Holding, Process, logger, now, wait_until
 
 T = TypeVar("T")
+
+
+class LeasedPut(NamedTuple):
+    """What a write stores under a lease."""
+
+    lease: "BaseLease"
+    data: bytes
+    tag: int
 
 
 class Keeper:
@@ -30,8 +39,13 @@ class Keeper:
         self.finished: asyncio.Future[None]
         self._holdings = holdings
         self._interval = self.ttl_ms / 1000 / limits.RENEWALS_PER_TTL
+        self._each = max(self._interval, limits.LEASE_ATTEMPT_MIN)
         # The revision of each entry, and the time until which it cannot expire.
         self._entries: dict[bytes, tuple[int, float]] = {}
+        # A renewal has found another revision for these. They stay, and their time keeps running, until
+        # none of the lease's own writes can be the cause.
+        self._outdated: set[bytes] = set()
+        self._rewrites: dict[bytes, Rewrites] = {}
         self._adding = 0
         self._safe_for = 0.0
         self._safe_until = math.inf
@@ -62,14 +76,13 @@ class Keeper:
 
     async def _send_renewal(self, entries: list[pb.LeasedEntry], deadline: float) -> pb.RenewLeaseResponse:
         request = pb.RenewLeaseRequest(keyspace=self.gateway.cluster.keyspace, ttl_ms=self.ttl_ms, entries=entries)
-        each = max(self._interval, limits.LEASE_ATTEMPT_MIN)
-        return await self.gateway.call("RenewLease", request, pb.RenewLeaseResponse, deadline - now(), each=each)
+        return await self.gateway.call("RenewLease", request, pb.RenewLeaseResponse, deadline - now(), each=self._each)
 
     async def _run(self) -> None:
         try:
             while self.is_held():
                 self._wake_up = asyncio.get_running_loop().create_future()
-                await wait_until(self._safe_until - self._safe_for + self._interval, self._wake_up)
+                await wait_until(min(self._safe_until, self._find_next_renewal()), self._wake_up)
                 if self._entries and self.is_held():
                     await self._renew()
         except SkerryError as error:
@@ -94,12 +107,51 @@ class Keeper:
         dropped = set(response.dropped)
         for at, entry in enumerate(sent):
             # Another revision means that the entry was written again meanwhile.
-            if self._entries[entry.key][0] == entry.revision:
+            if self._entries.get(entry.key, (0,))[0] == entry.revision:
                 if at in dropped:
-                    del self._entries[entry.key]
+                    self._outdated.add(entry.key)
+                    self._settle(entry.key)
                 else:
                     self._entries[entry.key] = entry.revision, sent_at + response.valid_for_ms / 1000
-        self._safe_until = min((until for _, until in self._entries.values()), default=math.inf)
+        await self._recognize_rewrites()
+        self._update_safe_until()
+
+    def _update_safe_until(self) -> None:
+        if self.is_held():
+            self._safe_until = min((until for _, until in self._entries.values()), default=math.inf)
+
+    def _find_next_renewal(self) -> float:
+        # Another renewal tells nothing about an outdated entry until its writes have ended.
+        waiting = {key for key in self._outdated if not self._rewrites[key].unconfirmed}
+        times = (until for key, (_, until) in self._entries.items() if key not in waiting)
+        return min(times, default=math.inf) - self._safe_for + self._interval
+
+    async def _recognize_rewrites(self) -> None:
+        """Reads the outdated entries with unconfirmed writes, and keeps those that they have produced."""
+        keys = [key for key in self._outdated if self._rewrites[key].unconfirmed]
+        if not keys:
+            return
+        request = pb.GetManyRequest(keyspace=self.gateway.cluster.keyspace, keys=keys)
+        left = self._safe_until - now()
+        response = await self.gateway.call("GetMany", request, pb.GetManyResponse, left, each=self._each)
+        # The next round reads the entries that did not fit into this response.
+        for key, result in zip(keys, response.results, strict=False):
+            if key in self._outdated and self._rewrites[key].may_have_written(result.entry):
+                self._outdated.remove(key)
+                self._entries[key] = result.entry.revision, self._entries[key][1]
+            elif key in self._outdated:
+                self._rewrites[key].unconfirmed.clear()
+                self._settle(key)
+
+    def _settle(self, key: bytes) -> None:
+        """Forgets what the lease no longer needs of a key."""
+        rewrites = self._rewrites.get(key)
+        if rewrites is not None and (rewrites.in_flight or (rewrites.unconfirmed and key in self._entries)):
+            return
+        self._rewrites.pop(key, None)
+        if key in self._outdated:
+            self._outdated.remove(key)
+            del self._entries[key]
 
     def _list_entries(self) -> list[pb.LeasedEntry]:
         return [pb.LeasedEntry(key=key, revision=revision) for key, (revision, _) in self._entries.items()]
@@ -108,29 +160,55 @@ class Keeper:
         if self._wake_up is not None and not self._wake_up.done():
             self._wake_up.set_result(None)
 
-    def reserve(self, keys: list[bytes]) -> Callable[[int], None]:
-        """Precedes a write. Call the result with its revision, or with 0 if it has failed."""
-        added, safe_until = sum(key not in self._entries for key in keys), now() + self._safe_for
+    def reserve(self, puts: Mapping[bytes, LeasedPut]) -> Callable[[int | None], None]:
+        """Precedes a write. Call the result with its revision, 0 if it failed, or None if unknown."""
+        added, sent_at = sum(key not in self._entries for key in puts), now()
         if len(self._entries) + self._adding + added > limits.LEASE_ENTRIES_MAX:
             # A renewal drops the entries that were deleted, so that a retry can succeed.
             self._renew_now()
             message = f"a lease can have {limits.LEASE_ENTRIES_MAX} entries: use several leases"
             raise invalid_argument("lease", "LEASE_FULL", message)
         self._adding += added
+        for key in puts:
+            self._rewrites.setdefault(key, Rewrites()).in_flight += 1
 
-        def finish(revision: int) -> None:
+        def finish(revision: int | None) -> None:
             self._adding -= added
-            if revision and self.is_held():
-                for key in keys:
-                    self._entries[key] = max(self._entries.get(key, (0, 0.0)), (revision, safe_until))
-                if safe_until < self._safe_until:
-                    self._safe_until = safe_until
-                    self._renew_now()
-            elif revision and not self.gateway.cluster.tasks.is_closed:
-                late = [pb.LeasedEntry(key=key, revision=revision) for key in keys]
-                self.gateway.cluster.tasks.spawn(self._delete(late))
+            was_outdated = not self._outdated.isdisjoint(puts)
+            if revision is None:
+                self._add_unconfirmed(puts)
+            elif revision:
+                self._retain(list(puts), revision, sent_at)
+            for key in puts:
+                self._rewrites[key].in_flight -= 1
+                self._settle(key)
+            if was_outdated:
+                self._update_safe_until()
+                self._renew_now()
 
         return finish
+
+    def _add_unconfirmed(self, puts: Mapping[bytes, LeasedPut]) -> None:
+        for key, put in puts.items():
+            self._rewrites[key].add_unconfirmed(put.data, put.tag)
+            if len(self._rewrites[key].unconfirmed) > limits.LEASE_UNCONFIRMED_WRITES_MAX and self.is_held():
+                self.loss = "too many writes of one key have an unknown outcome"
+                self._renew_now()
+
+    def _retain(self, keys: list[bytes], revision: int, sent_at: float) -> None:
+        safe_until = sent_at + self._safe_for
+        if self.is_held():
+            for key in keys:
+                self._rewrites[key].supersede(sent_at)
+                if revision > self._entries.get(key, (0,))[0]:
+                    self._entries[key] = revision, safe_until
+                    self._outdated.discard(key)
+            if safe_until < self._safe_until:
+                self._safe_until = safe_until
+                self._renew_now()
+        elif not self.gateway.cluster.tasks.is_closed:
+            late = [pb.LeasedEntry(key=key, revision=revision) for key in keys]
+            self.gateway.cluster.tasks.spawn(self._delete(late))
 
     def release(self) -> None:
         self.is_held()
@@ -209,21 +287,26 @@ def to_expiry_ms(gateway: Gateway, ttl: Duration | None, lease: BaseLease | None
 
 
 async def write_leased(
-    leases: Mapping[bytes, BaseLease], deadline: float, write: Callable[[], Awaitable[T]], revision: Callable[[T], int]
+    puts: Mapping[bytes, LeasedPut], deadline: float, write: Callable[[], Awaitable[T]], revision: Callable[[T], int]
 ) -> T:
-    """Adds keys to their leases if a write succeeds. An entry that a failed write has created expires."""
-    keys: dict[Keeper, list[bytes]] = {}
-    for key, lease in leases.items():
-        keys.setdefault(lease._keeper, []).append(key)
-    for keeper in keys:
+    """Adds keys to their leases if a write succeeds. A new entry that a failed write has created expires."""
+    by_keeper: dict[Keeper, dict[bytes, LeasedPut]] = {}
+    for key, put in puts.items():
+        by_keeper.setdefault(put.lease._keeper, {})[key] = put
+    for keeper in by_keeper:
         await keeper.start(deadline)
-    finishes, written = [], 0
+    finishes = []
+    written: int | None = None
     try:
-        for keeper, own in keys.items():
+        for keeper, own in by_keeper.items():
             finishes.append(keeper.reserve(own))
         result = await write()
         written = revision(result)
         return result
+    except SkerryError as error:
+        written = None if error.may_be_applied else 0
+        raise
     finally:
+        # The outcome of a cancelled write is unknown too.
         for finish in finishes:
             finish(written)

@@ -11,6 +11,8 @@ LONG_STREAMS_MAX = 9900
 REQUEST_KEYS_MAX = 10_000
 REQUEST_WRITES_MAX = 1000
 LEASE_ENTRIES_MAX = 10_000
+# A lease ends once this many different values of one key were written with an unknown outcome in a row.
+LEASE_UNCONFIRMED_WRITES_MAX = 1000
 CONCURRENCY_MAX = 10_000
 VISIBILITY_TIMEOUT_MIN = 1.0
 # The characters of a handler's error that are stored with its message.

@@ -13,7 +13,7 @@ from skerry._atomic import HeldLock
 from skerry._attempts import Attempt, Run, callback_timeout_error, missing_await_error
 from skerry._errors import closed_error, invalid_argument, timeout_error
 from skerry._keys import Key, encode_key
-from skerry._lease import BaseLease, to_expiry_ms
+from skerry._lease import BaseLease, LeasedPut, to_expiry_ms
 from skerry._nested_writes import check_write
 from skerry._proto import gateway_pb2 as pb
 from skerry._queue import BaseQueue, to_message
@@ -71,7 +71,7 @@ class BaseTransaction:
         if lease is None:
             self._attempt.leases.pop(mutation.key, None)
         else:
-            self._attempt.leases[mutation.key] = lease
+            self._attempt.leases[mutation.key] = LeasedPut(lease, mutation.put, mutation.tag)
 
     def _get_old_value(self) -> Any:
         return None if self._attempt.declared is None else self._attempt.declared.value

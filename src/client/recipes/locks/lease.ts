@@ -1,6 +1,7 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
+import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { type OperationOptions, validateWholeNumber } from '../../core/arguments.js';
 import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import {
@@ -11,9 +12,11 @@ import {
   leaseRenewalShare,
   leaseTtlMsMax,
   leaseTtlMsMin,
+  leaseUnconfirmedWritesMax,
   releaseTimeoutMs,
 } from '../../limits.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
+import { type Fingerprints, UnconfirmedWrites } from './unconfirmed_writes.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {
@@ -26,7 +29,12 @@ interface LeasedEntry {
   readonly revision: number;
   /** The send time of the last write that is known to have set the entry's expiry. */
   readonly sent: ClockReading;
+  /** True once a renewal has found another revision, which may be that of a write in flight. */
+  isOutdated?: boolean;
 }
+
+/** Takes the revision of a write, or null if it has failed. `unconfirmed` is what it may have stored anyway. */
+export type EndLeaseWrite = (revision: number | null, unconfirmed?: Fingerprints) => void;
 
 /** The leases that a client keeps alive. They are released when it closes. */
 export class OpenLeases extends Set<Lease> {
@@ -82,7 +90,8 @@ export interface LeaseHost {
  * clock forward also ends leases.
  *
  * A renewal is one small write per entry, conditional on the entry's revision. The writes for one shard share
- * a frame and a Raft log entry.
+ * a frame and a Raft log entry. An entry with another revision leaves the lease only if none of the lease's
+ * own writes can have produced it. Until that is known, the entry's deadline keeps running.
  */
 export class Lease implements AsyncDisposable {
   /** How many milliseconds the entries live without a renewal. */
@@ -95,6 +104,7 @@ export class Lease implements AsyncDisposable {
   readonly #renewing = new Set<LeasedEntry>();
   /** The number of writes in flight for each key. */
   readonly #writing = new Map<string, number>();
+  readonly #unconfirmed = new Map<string, UnconfirmedWrites>();
   /** Keys that have an entry or a write in flight. */
   #size = 0;
   #addedSinceRenewal = 0;
@@ -139,12 +149,11 @@ export class Lease implements AsyncDisposable {
 
   /**
    * Registers a write that attaches these keys to the lease. When the write finishes, call the returned
-   * function with its revision, or with null if it failed. An entry that a failed write created anyway
-   * expires by itself. An entry whose write completes after the lease has ended is deleted, and the client's
-   * close() waits for that.
+   * function. A new entry that a failed write created anyway expires by itself. An entry whose write
+   * completes after the lease has ended is deleted, and the client's close() waits for that.
    * @throws SkerryError FAILED_PRECONDITION if the lease has ended; INVALID_ARGUMENT if it is full
    */
-  begin(keys: readonly Buffer[]): (revision: number | null) => void {
+  begin(keys: readonly Buffer[]): EndLeaseWrite {
     const title = this.#title;
     if (this.#checkDeadline()) {
       const message = `${title} has ended: create a new one and write its entries again`;
@@ -164,9 +173,14 @@ export class Lease implements AsyncDisposable {
     const sent = this.#readClocks();
     let end = (): void => undefined;
     void this.#host.client.track(new Promise<void>((resolve) => (end = resolve)));
-    return (revision) => {
+    return (revision, unconfirmed) => {
       if (revision !== null) for (const key of keys) this.#retain({ key, revision, sent });
-      for (const name of names) this.#countWrite(name, -1);
+      for (const name of names) {
+        if (revision !== null) this.#unconfirmed.get(name)?.supersede(sent.nowMs);
+        else this.#addUnconfirmed(name, unconfirmed?.get(name));
+        this.#countWrite(name, -1);
+        this.#settleOutdated(name);
+      }
       // A lease that fills up quickly is renewed early, to drop the entries that other clients have deleted.
       if (this.#addedSinceRenewal >= Math.max(leaseEarlyRenewalEntriesMin, leaseEntriesMax - this.#size)) {
         this.#renewAll();
@@ -213,7 +227,7 @@ export class Lease implements AsyncDisposable {
   forget(name: string, revision = Infinity): void {
     if ((this.#entries.get(name)?.revision ?? Infinity) >= revision) return;
     this.#entries.delete(name);
-    if (!this.#counts(name)) this.#size--;
+    this.#dropIfUnused(name);
     const { byKey } = this.#host.leases;
     if (byKey.get(name) === this) byKey.delete(name);
   }
@@ -230,7 +244,34 @@ export class Lease implements AsyncDisposable {
     const writes = (this.#writing.get(name) ?? 0) + change;
     if (writes > 0) this.#writing.set(name, writes);
     else this.#writing.delete(name);
-    if (!this.#counts(name)) this.#size--;
+    this.#dropIfUnused(name);
+  }
+
+  #dropIfUnused(name: string): void {
+    if (this.#counts(name)) return;
+    this.#size--;
+    this.#unconfirmed.delete(name);
+  }
+
+  #addUnconfirmed(name: string, fingerprint: string | undefined): void {
+    if (fingerprint === undefined) return;
+    const writes = this.#unconfirmed.get(name) ?? new UnconfirmedWrites();
+    this.#unconfirmed.set(name, writes);
+    writes.add(fingerprint, this.#host.runtime.nowMs());
+    if (writes.size > leaseUnconfirmedWritesMax) {
+      this.#finish(`ended because more than ${leaseUnconfirmedWritesMax} writes of one key have an unknown outcome`);
+    }
+  }
+
+  #hasUnconfirmed(name: string): boolean {
+    return (this.#unconfirmed.get(name)?.size ?? 0) > 0;
+  }
+
+  #settleOutdated(name: string): void {
+    const entry = this.#entries.get(name);
+    if (entry?.isOutdated !== true) return;
+    if (this.#hasUnconfirmed(name)) void this.#renew(entry);
+    else if (!this.#writing.has(name)) this.forget(name);
   }
 
   /** Ends the lease and deletes its entries. If no store responds, the entries are left to expire. */
@@ -245,12 +286,15 @@ export class Lease implements AsyncDisposable {
   }
 
   #delete(entry: LeasedEntry): Promise<unknown> {
-    return this.#host.client.track(this.#write(entry, 'release', releaseTimeoutMs));
+    const { client } = this.#host;
+    return client.track(this.#send(releaseTimeoutMs, (options) => releaseEntry(client, entry, options)));
   }
 
   #retain(entry: LeasedEntry): void {
     if (this.#hasEnded) return void this.#delete(entry);
     const name = toMapKey(entry.key);
+    // The responses to concurrent writes can arrive in any order.
+    if ((this.#entries.get(name)?.revision ?? 0) > entry.revision) return;
     this.#entries.set(name, entry);
     if (!this.#endsWithEntry) this.#host.leases.byKey.set(name, this);
     if (entry.sent.nowMs < this.#oldest.nowMs || entry.sent.wallMs < this.#oldest.wallMs) {
@@ -271,27 +315,41 @@ export class Lease implements AsyncDisposable {
     if (this.#renewing.has(entry)) return;
     this.#renewing.add(entry);
     const sent = this.#readClocks();
-    const { key } = entry;
+    const { client } = this.#host;
+    const name = toMapKey(entry.key);
     const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
-    const exists = await this.#write(entry, 'renew', leftMs);
+    const result = await this.#send(leftMs, async (options) => {
+      const isRenewed = await renewEntry(client, entry, this.ttl, options);
+      const needsRow = !isRenewed && this.#hasUnconfirmed(name);
+      return { isRenewed, row: needsRow ? await client.getEntry(entry.key, options) : undefined };
+    });
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.
-    if (this.#entries.get(toMapKey(key)) !== entry || exists === null) return;
+    if (this.#entries.get(name) !== entry || result === null) return;
     this.#failure = undefined;
-    if (exists) this.#retain({ ...entry, sent });
+    if (result.isRenewed) this.#retain({ ...entry, sent });
     else if (this.#endsWithEntry) this.#finish('was revoked: its entry was deleted or replaced');
-    else this.forget(toMapKey(key));
+    else this.#judgeReplacement(entry, result.row);
   }
 
-  /** Returns whether the entry still had its revision, or null if the write failed. */
-  async #write(entry: LeasedEntry, action: 'renew' | 'release', leftMs: number): Promise<boolean | null> {
-    const timeoutMs = Math.max(1, Math.ceil(leftMs));
+  /** A renewal has found that the entry has lost its revision. `row` is undefined unless the key was read. */
+  #judgeReplacement(entry: LeasedEntry, row: DecodedRow | null | undefined): void {
+    const name = toMapKey(entry.key);
+    if (row !== null && row !== undefined && this.#unconfirmed.get(name)?.includes(row) === true) {
+      const adopted = { key: entry.key, revision: row.revision, sent: entry.sent };
+      this.#entries.set(name, adopted);
+      void this.#renew(adopted);
+      return;
+    }
+    if (row !== undefined) this.#unconfirmed.delete(name);
+    entry.isOutdated = true;
+    this.#settleOutdated(name);
+  }
+
+  /** Returns null if the request has failed. */
+  async #send<T>(leftMs: number, request: (options: OperationOptions) => Promise<T>): Promise<T | null> {
     try {
-      const { client } = this.#host;
-      const options = { timeoutMs };
-      return await (action === 'renew'
-        ? renewEntry(client, entry, this.ttl, options)
-        : releaseEntry(client, entry, options));
+      return await request({ timeoutMs: Math.max(1, Math.ceil(leftMs)) });
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       if (error.code === 'CLIENT_CLOSED') this.#finish('ended because its client was closed');

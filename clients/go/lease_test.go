@@ -1,0 +1,80 @@
+package skerry
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"skerry/internal/pb/gatewaypb"
+)
+
+func (c *fakeCluster) respond(request, response any) {
+	c.t.Helper()
+	call := c.nextCall(request)
+	check(c.t, call.SendMsg(response))
+	call.end <- nil
+}
+
+// renew starts a renewal, answers it, and returns the revision that it had for the lease's only entry.
+func (c *fakeCluster) renew(lease *Lease, dropped ...uint32) uint64 {
+	c.t.Helper()
+	lease.renewSoon()
+	var request gatewaypb.RenewLeaseRequest
+	c.respond(&request, &gatewaypb.RenewLeaseResponse{ValidForMs: 2_000_000, Dropped: dropped})
+	return request.Entries[0].Revision
+}
+
+// startRewrite returns a lease whose entry has revision 7, and a function that interrupts a rewrite of it.
+func startRewrite(t *testing.T) (cluster *fakeCluster, lease *Lease, interrupt func()) {
+	cluster = startFakeCluster(t)
+	client := cluster.connect(Config{})
+	created := start(func() (err error) { lease, err = client.Lease(t.Context(), time.Hour); return err })
+	cluster.respond(&gatewaypb.RenewLeaseRequest{}, &gatewaypb.RenewLeaseResponse{ValidForMs: 2_000_000})
+	check(t, receive(t, created))
+	// A lost lease needs no release, which the cluster would not answer.
+	t.Cleanup(func() { lease.end(&Error{Code: ErrLeaseLost}) })
+	ctx, cancel := context.WithCancel(t.Context())
+	put := func(value string) <-chan error {
+		return start(func() error { _, err := client.Put(ctx, "a", []byte(value), WithLease(lease)); return err })
+	}
+	first := put("old")
+	cluster.nextOp().succeed()
+	check(t, receive(t, first))
+	second := put("new")
+	cluster.nextOp()
+	return cluster, lease, func() {
+		cancel()
+		expect(t, receive(t, second).(*Error).MayBeApplied, true)
+	}
+}
+
+func (c *fakeCluster) respondWithEntry(value string, expiresAtMs uint64) {
+	c.t.Helper()
+	entry := &gatewaypb.Entry{Value: []byte(value), Revision: 9, ExpiresAtMs: expiresAtMs}
+	c.respond(&gatewaypb.GetManyRequest{}, &gatewaypb.GetManyResponse{Results: []*gatewaypb.GetResponse{{Entry: entry}}})
+}
+
+func TestLeaseKeepsAnEntryWhoseRewriteHasAnUnknownOutcome(t *testing.T) {
+	cluster, lease, interrupt := startRewrite(t)
+	expect(t, cluster.renew(lease, 0), 7)
+	// The entry is still renewed, because its rewrite is in flight.
+	lease.renewSoon()
+	call := cluster.nextCall(&gatewaypb.RenewLeaseRequest{})
+	interrupt()
+	check(t, call.SendMsg(&gatewaypb.RenewLeaseResponse{Dropped: []uint32{0}}))
+	call.end <- nil
+	cluster.respondWithEntry("new", 1)
+	expect(t, cluster.renew(lease), 9)
+	check(t, lease.Context().Err())
+}
+
+func TestLeaseLeavesAnEntryThatAnotherClientHasWritten(t *testing.T) {
+	for value, expiresAtMs := range map[string]uint64{"other": 1, "new": 0} {
+		cluster, lease, interrupt := startRewrite(t)
+		interrupt()
+		expect(t, cluster.renew(lease, 0), 7)
+		cluster.respondWithEntry(value, expiresAtMs)
+		eventually(t, func() bool { return len(lease.listEntries()) == 0 })
+		check(t, lease.Context().Err())
+	}
+}

@@ -1,0 +1,216 @@
+package skerry
+
+import (
+	"crypto/sha256"
+	"errors"
+	"maps"
+	"time"
+
+	"skerry/internal/pb/gatewaypb"
+)
+
+// fingerprint identifies a value. The result of an increment is unknown, so all counters have the same one.
+type fingerprint struct {
+	tag    Tag
+	digest [sha256.Size]byte
+}
+
+func (v Value) fingerprint() fingerprint {
+	if v.Tag == TagCounter {
+		return fingerprint{tag: TagCounter}
+	}
+	return fingerprint{v.Tag, sha256.Sum256(v.Bytes)}
+}
+
+// rewrites are the writes of one key that may give its entry a revision which the lease has not seen. An outdated
+// entry stays in the lease, and its time keeps running, until none of them can be the cause.
+type rewrites struct {
+	inFlight int
+	// unconfirmed has the values of the writes with an unknown outcome, and when the last of each failed.
+	unconfirmed map[fingerprint]time.Time
+}
+
+// endWrite takes the revision of a write, or 0 and its error.
+type endWrite func(Revision, error)
+
+// beginWrite reserves room for the keys of a write. A new entry that a failed write has created anyway expires by
+// itself.
+func (l *Lease) beginWrite(values map[string]Value) (endWrite, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.checkExpiryLocked(); l.ctx.Err() != nil {
+		const message = "the lease has ended: create a new one and write its entries again"
+		return nil, &Error{Code: ErrFailedPrecondition, Message: message, Details: map[string]string{"reason": "LEASE_OVER"}}
+	}
+	added := 0
+	for key := range values {
+		if _, isKnown := l.entries[key]; !isKnown {
+			added++
+		}
+	}
+	if len(l.entries)+l.adding+added > leaseEntriesMax {
+		// A renewal drops the entries that were deleted, so that a retry can succeed.
+		l.renewSoon()
+		return nil, invalidArgument("lease", "LEASE_FULL", "a lease can have %d entries: use several leases", leaseEntriesMax)
+	}
+	l.adding += added
+	for key := range values {
+		if l.rewrites[key] == nil {
+			l.rewrites[key] = &rewrites{unconfirmed: map[fingerprint]time.Time{}}
+		}
+		l.rewrites[key].inFlight++
+	}
+	sentAt := time.Now()
+	return func(revision Revision, err error) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.adding -= added
+		var e *Error
+		if revision != 0 {
+			l.retainLocked(values, revision, sentAt)
+		} else if errors.As(err, &e) && e.MayBeApplied {
+			l.addUnconfirmedLocked(values)
+		}
+		for key := range values {
+			l.rewrites[key].inFlight--
+			if l.settleLocked(key) {
+				l.renewSoon()
+			}
+		}
+	}, nil
+}
+
+func (l *Lease) retainLocked(values map[string]Value, revision Revision, sentAt time.Time) {
+	written := leasedEntry{revision: uint64(revision), safeUntil: sentAt.Add(l.safeFor)}
+	if l.ctx.Err() != nil {
+		var late []*gatewaypb.LeasedEntry
+		for key := range values {
+			late = append(late, &gatewaypb.LeasedEntry{Key: []byte(key), Revision: written.revision})
+		}
+		go func() {
+			if err := l.deleteEntries(late); err != nil {
+				l.client.config.Logger.Warn("skerry: a write outlasted its lease", "error", err)
+			}
+		}()
+		return
+	}
+	for key := range values {
+		if l.entries[key].revision < written.revision {
+			l.entries[key] = written
+		}
+		maps.DeleteFunc(l.rewrites[key].unconfirmed, func(_ fingerprint, failedAt time.Time) bool { return !failedAt.After(sentAt) })
+	}
+	l.shortenLocked(written.safeUntil)
+	// The response was slow, so a renewal is already due.
+	if time.Until(written.safeUntil) <= l.safeFor-l.ttl/renewalsPerTTL {
+		l.renewSoon()
+	}
+}
+
+func (l *Lease) addUnconfirmedLocked(values map[string]Value) {
+	for key, value := range values {
+		unconfirmed := l.rewrites[key].unconfirmed
+		if unconfirmed[value.fingerprint()] = time.Now(); len(unconfirmed) > leaseUnconfirmedWritesMax {
+			l.end(&Error{Code: ErrLeaseLost, Message: "too many writes of one key have an unknown outcome"})
+		}
+	}
+}
+
+// settleLocked forgets what the lease no longer needs of a key. It returns whether the entry is outdated, so that
+// the deadline of the lease may depend on the next renewal.
+func (l *Lease) settleLocked(key string) bool {
+	entry, isKnown := l.entries[key]
+	if r := l.rewrites[key]; r == nil || r.inFlight == 0 && (!isKnown || len(r.unconfirmed) == 0) {
+		delete(l.rewrites, key)
+		if entry.isOutdated {
+			delete(l.entries, key)
+		}
+	}
+	return entry.isOutdated
+}
+
+// recognizeRewrites reads the outdated entries with unconfirmed writes, and keeps those that have one of their values.
+func (l *Lease) recognizeRewrites() {
+	request := &gatewaypb.GetManyRequest{Keyspace: l.client.config.Keyspace}
+	l.mu.Lock()
+	for key, r := range l.rewrites {
+		if l.entries[key].isOutdated && len(r.unconfirmed) > 0 {
+			request.Keys = append(request.Keys, []byte(key))
+		}
+	}
+	l.mu.Unlock()
+	if len(request.Keys) == 0 {
+		return
+	}
+	var response gatewaypb.GetManyResponse
+	if _, ok := l.call("GetMany", request, &response); !ok {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, result := range response.Results[:min(len(response.Results), len(request.Keys))] {
+		key, found := string(request.Keys[i]), result.GetEntry()
+		entry, r := l.entries[key], l.rewrites[key]
+		// The entry was written again meanwhile.
+		if !entry.isOutdated {
+			continue
+		}
+		value := Value{Tag(found.GetTag()), found.GetValue()}
+		if _, isOwn := r.unconfirmed[value.fingerprint()]; isOwn && found.GetExpiresAtMs() > 0 {
+			l.entries[key] = leasedEntry{revision: found.Revision, safeUntil: entry.safeUntil}
+		} else {
+			clear(r.unconfirmed)
+			l.settleLocked(key)
+		}
+	}
+	// The next round renews the recognized entries, and reads those that did not fit into this response.
+	l.renewSoon()
+}
+
+// leasedValue is what a write stores under a lease. An increment stores any counter.
+type leasedValue struct {
+	lease *Lease
+	value Value
+}
+
+// leasedKeys has each encoded key that a write attaches to a lease.
+type leasedKeys map[string]leasedValue
+
+func (k leasedKeys) record(m mutation) {
+	if m.lease == nil {
+		delete(k, string(m.Key))
+	} else if put, isPut := m.Op.(*gatewaypb.Mutation_Put); isPut {
+		k[string(m.Key)] = leasedValue{m.lease, Value{Tag(m.Tag), put.Put}}
+	} else {
+		k[string(m.Key)] = leasedValue{m.lease, Value{Tag: TagCounter}}
+	}
+}
+
+// beginWrite calls [Lease.beginWrite] for each of the leases.
+func (k leasedKeys) beginWrite(c *Client) (endWrite, error) {
+	byLease := map[*Lease]map[string]Value{}
+	for key, one := range k {
+		if one.lease.client != c {
+			return nil, invalidArgument("lease", "OTHER_CLIENT", "a write can use only the leases of its own client")
+		}
+		if byLease[one.lease] == nil {
+			byLease[one.lease] = map[string]Value{}
+		}
+		byLease[one.lease][key] = one.value
+	}
+	var begun []endWrite
+	end := func(revision Revision, err error) {
+		for _, endOne := range begun {
+			endOne(revision, err)
+		}
+	}
+	for lease, values := range byLease {
+		endOne, err := lease.beginWrite(values)
+		if err != nil {
+			end(0, nil)
+			return nil, err
+		}
+		begun = append(begun, endOne)
+	}
+	return end, nil
+}

@@ -1,0 +1,29 @@
+"""The writes that may give a leased entry a revision which its lease has not seen."""
+
+import hashlib
+
+from skerry._proto import gateway_pb2 as pb
+from skerry._runtime import now
+
+
+def _to_fingerprint(data: bytes, tag: int) -> tuple[int, bytes]:
+    return tag, hashlib.sha256(data).digest()
+
+
+class Rewrites:
+    """The writes of one key that are in flight, or that have ended with an unknown outcome."""
+
+    def __init__(self) -> None:
+        self.in_flight = 0
+        self.unconfirmed: dict[tuple[int, bytes], float] = {}
+        """When the last write of each value failed."""
+
+    def add_unconfirmed(self, data: bytes, tag: int) -> None:
+        self.unconfirmed[_to_fingerprint(data, tag)] = now()
+
+    def supersede(self, sent_at: float) -> None:
+        """A write that was sent at this time has succeeded, and has replaced those that failed before."""
+        self.unconfirmed = {value: at for value, at in self.unconfirmed.items() if at > sent_at}
+
+    def may_have_written(self, entry: pb.Entry) -> bool:
+        return entry.expires_at_ms > 0 and _to_fingerprint(entry.value, entry.tag) in self.unconfirmed
