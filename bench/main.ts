@@ -29,6 +29,7 @@ const workloads: Readonly<Record<string, string>> = {
   'slow-disk': 'reads and conditional writes of a store with 1 ms per disk read',
   rebalance: 'adding one store and draining another',
   growth: 'throughput, latency, memory and restart time as a store fills',
+  memory: "a store's peak memory under all loads that take much of it",
   overload: 'three times the load that the cluster can sustain',
   watch: 'the delay of watch events and the cost of idle watches',
   history: 'puts with the change log, and the delay and speed of feeds and snapshots',

@@ -9,13 +9,7 @@ import {
   valueBytesMax,
   recentRetryMsMax,
 } from '../src/base/limits.js';
-import {
-  getManyKeysMax,
-  openLoadersMax,
-  openViewsMax,
-  engineValueBytesMax,
-  writeBacklogBytesMax,
-} from '../src/storage/limits.js';
+import { getManyKeysMax, openLoadersMax, openViewsMax, engineValueBytesMax } from '../src/storage/limits.js';
 import { tokenBytes } from '../src/model/encoded_key.js';
 
 /** Limits of the store server. The tests of each part show what happens when its limits are exceeded. */
@@ -81,8 +75,6 @@ export const rangeLockLimits = Object.freeze({ count: 16_384, bytes: 8 * 1024 * 
 /** Keys and bytes of locks that one step resolves, so that applying it does not delay other shards. */
 export const resolvedKeysMax = 1_024;
 export const resolvedBytesMax = 4 * 1024 * 1024;
-/** The memory of all reservations of a store. Above it, transactions are told to retry later. */
-export const reservedBytesMax = 64 * 1024 * 1024;
 /** The checks of a write that a leader compares with cached rows before it makes the write wait. */
 export const outdatedChecksMax = 4;
 /** How long a reservation can be renewed, in milliseconds. It bounds the delay from a stuck client. */
@@ -131,12 +123,6 @@ export const streamBytesMax = 2 * frameBytesMax;
 export const resultOverheadBytes = 128;
 /** Response bytes queued for a slow reader. Above this, the store stops reading from its stream. */
 export const streamReplyBytesMax = 16 * 1024 * 1024;
-/**
- * Unread response bytes across all clients. A client may hold as much as remains free, so the first gets half
- * of the total and the next half of the rest. Above this, reads wait. Each response is in memory about three
- * times while it is sent.
- */
-export const responseBytesMax: number = 64 * 1024 * 1024;
 /** A write response with more results or keys than this waits until its client has capacity for it. */
 export const immediateResultsMax = 64;
 /** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
@@ -153,10 +139,6 @@ export const shardOpsMax = 16_384;
 export const shardBytesMax = 64 * 1024 * 1024;
 /** Operations in flight per store: about one second of full load. */
 export const storeOpsMax = 131_072;
-/** Bytes in flight per store. Together with the logs and caches, this fits on a small machine. */
-export const storeBytesMax = 256 * 1024 * 1024;
-/** The engine write backlog above which writes are rejected, in bytes. A much larger one is fatal. */
-export const engineBacklogBytesMax = 256 * 1024 * 1024;
 /** Bytes charged for an operation's bookkeeping in addition to its content. */
 export const opOverheadBytes = 256;
 /** The write latency above which admission is throttled, in milliseconds. It leaves callers time to retry. */
@@ -175,8 +157,6 @@ export const busyRetryAfterMs: number = 50;
 export const watchesMax = 100_000;
 /** Bytes of pending changes per watch. Above this, they are dropped and the client rereads the range. */
 export const watchedBytesMax: number = 16 * 1024 * 1024;
-/** The same limit across all watches with slow consumers. */
-export const watchedBytesTotalMax: number = 64 * 1024 * 1024;
 /** Bytes charged for a pending change in addition to its key and row. */
 export const watchChangeBytes = 128;
 /** Bytes of one result of a watch. A single change may exceed it. */
@@ -365,7 +345,6 @@ export const splitPageBytesMax: number = 4 * 1024 * 1024;
 assert(commandBytesMax + opOverheadBytes <= shardBytesMax, 'the largest command fits the bounds of a shard');
 assert(Math.max(writeBytesMax, lockTableLimits.bytes) * 1.25 <= engineValueBytesMax, 'the locks of a key fit a row');
 assert(writeBytesMax * 1.5 <= frameBytesMax, 'the largest write fits a frame between stores, with room');
-assert(shardBytesMax <= storeBytesMax, 'one shard fits the bounds of the store');
 assert(streamBytesMax >= commandBytesMax, 'the largest command fits the bounds of a stream');
 assert(writeWindowOpsMin < storeOpsMax, 'the write window can grow above its minimum');
 assert(
@@ -376,16 +355,11 @@ assert(
   checksumsInFlightMax + copiesMax <= openViewsMax / 2,
   'checksums and copies leave half of the views to snapshots',
 );
-assert(
-  engineBacklogBytesMax <= writeBacklogBytesMax / 2,
-  'writes are rejected well before the engine backlog is fatal',
-);
 assert(2 * commandOpsMax <= getManyKeysMax, 'the keys of two of the largest reads fit one call of the engine');
 assert(valueBytesMax + keyBytesMax < replyBytesMax + frameBytesMax, 'one result always fits a reply frame');
 assert(snapshotsLoadingMax <= openLoadersMax, 'each loading snapshot has a loader');
 assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'several snapshot chunks can be in flight');
 assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
-assert(watchedBytesMax <= watchedBytesTotalMax, 'the limit of one watch is within the limit of all watches');
 assert(scanBytesMax < streamReplyBytesMax, 'one scan page does not stop a stream by itself');
 assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');
 
@@ -402,8 +376,6 @@ export const rateSampleMsMin = 500;
 export const processesMax = 128;
 /** With `processes: auto`, a store gets a core for its event loop and one for its disk work. */
 export const coresPerProcess = 2;
-/** The memory that a store needs with the default caches, in bytes. */
-export const memoryBytesPerProcess: number = 1536 * 1024 * 1024;
 /** The smallest share of a cache that a supervised store gets, in bytes. */
 export const cacheShareBytesMin: number = 4 * 1024 * 1024;
 /** The backoff before a supervised store is restarted. It starts over once a store has run for `maxMs`. */

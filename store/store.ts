@@ -38,6 +38,7 @@ import {
   soleVoterWaitMs,
   staleReplicaMs,
 } from './limits.js';
+import type { StoreMemory } from './memory/store_memory.js';
 import { loadReplicas } from './replicas/load_replicas.js';
 import { MergeDriver } from './replicas/merge_driver.js';
 import { KnownAddresses } from './placement/known_addresses.js';
@@ -56,6 +57,7 @@ import type { StoreParts } from './store_parts.js';
 export class Store {
   readonly replicas: Replicas;
   readonly kv: KvService;
+  readonly memory: StoreMemory;
   readonly multi: MultiRaft<WriteOutcome>;
   readonly session: PlacementSession;
   readonly checksums: Checksums;
@@ -100,6 +102,7 @@ export class Store {
 
   private constructor(parts: StoreParts) {
     this.#parts = parts;
+    this.memory = parts.memory;
     const { runtime, logger } = parts;
     const fatal = (error: unknown): void => this.#fail(error);
     this.checksums = new Checksums({
@@ -293,11 +296,14 @@ export class Store {
   }
 
   #makeHost(parts: StoreParts, clock: RoundTrips): MultiRaft<WriteOutcome> {
+    // The backlogs of Raft hold the bytes of operations, from this store or from others.
+    const { bytesMax } = parts.memory.operations;
+    const backlogs = { hostProposalBytes: bytesMax, unsyncedBytes: bytesMax, applyAheadBytes: bytesMax / 2 };
     return new MultiRaft({
       ...parts,
       hostId: parts.storeId,
       log: parts.raftLog,
-      ...(parts.raft === undefined ? {} : { options: parts.raft }),
+      options: { ...parts.raft, limits: { ...backlogs, ...parts.raft?.limits } },
       callbacks: {
         clock,
         addsData: entryAddsData,

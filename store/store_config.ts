@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/net/transport/port/host_port.js';
-import { cacheBytesDefault, cacheBytesMin } from '../src/storage/limits.js';
+import { cacheBytesMin } from '../src/storage/limits.js';
 import { engineSelectionSchema } from '../src/storage/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { processesMax } from './limits.js';
@@ -67,6 +67,9 @@ export const storeConfigSchema = z.object({
     .default('deno')
     .describe('keyspace that holds the Deno KV data; created if it does not exist'),
   ...serverSettings,
+  memoryBytes: bytes
+    .optional()
+    .describe("memory budget, in bytes; defaults to the container's limit, or else the machine's memory up to 4 GiB"),
   capacityBytes: amount.default(0).describe('capacity reported to placement, in bytes; 0 uses the size of the disk'),
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)
@@ -104,7 +107,9 @@ export const storeConfigSchema = z.object({
             'in milliseconds; defaults to two election timeouts',
         ),
       segmentBytes: bytes.default(64 * 1024 * 1024).describe('size of a Raft log segment, in bytes'),
-      cacheBytes: bytes.default(128 * 1024 * 1024).describe('size of the cache of recent log entries, in bytes'),
+      cacheBytes: bytes
+        .optional()
+        .describe('size of the cache of recent log entries, in bytes; defaults to 1/16 of memory_bytes, up to 128 MiB'),
     })
     .prefault({})
     .refine((raft) => raft.electionTicks > 2 * raft.heartbeatTicks, 'election_ticks must exceed twice heartbeat_ticks')
@@ -117,17 +122,17 @@ export const storeConfigSchema = z.object({
       ...engineSelectionSchema.shape,
       cacheBytes: bytes
         .max(0xffff_ffff, 'must be less than 4 GiB')
-        .default(256 * 1024 * 1024)
-        .describe(
-          'size of the block cache, in bytes, below 4 GiB; use about an eighth of the memory for 16 to 64 GiB of data',
-        ),
+        .optional()
+        .describe('size of the block cache, in bytes, below 4 GiB; defaults to 1/8 of memory_bytes'),
       valueCacheBytes: amount
         .refine((size) => size === 0 || size >= cacheBytesMin, `must be 0 or at least ${cacheBytesMin}`)
-        .default(cacheBytesDefault)
-        .describe('size of the in-process value cache, in bytes; 0 disables the cache'),
+        .optional()
+        .describe('size of the value cache, in bytes; 0 disables it; defaults to 1/32 of memory_bytes, up to 64 MiB'),
       writeBufferBytes: bytes
         .optional()
-        .describe('memory budget for memtables, in bytes; used only with compression; defaults to 256 MiB'),
+        .describe(
+          'size of the memtables, in bytes, only with compression; defaults to 1/8 of memory_bytes, up to 256 MiB',
+        ),
       compression: z
         .boolean()
         .default(false)

@@ -26,6 +26,7 @@ export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTr
   serviceMetrics(meter, store);
   requestMetrics(meter, store);
   diskMetrics(meter, store);
+  memoryMetrics(meter, store);
   limitMetrics(meter, store);
   clockMetrics(meter, store);
   historyMetrics(meter, store);
@@ -115,6 +116,13 @@ function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
 }
 
+function memoryMetrics({ gauge }: Meter, { memory }: Store): void {
+  const byAccount = (field: 'bytes' | 'bytesMax') => (): LabelledValues =>
+    Object.entries(memory).map(([account, counted]) => [{ account }, counted[field]]);
+  gauge('memory_account_bytes', 'Bytes that are charged to a memory account.', byAccount('bytes'), ['account']);
+  gauge('memory_account_max_bytes', 'Limit of a memory account.', byAccount('bytesMax'), ['account']);
+}
+
 function limitMetrics({ counter }: Meter, { kv }: Store): void {
   counter(
     'keyspace_limit_rejections_total',
@@ -193,7 +201,7 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   );
   counter('deadlines_expired_total', 'Operations whose deadline passed.', () => kv.expired);
   gauge('watches', 'Open watches of clients.', () => store.kv.watches.count);
-  gauge('operations_in_flight', 'Operations accepted but not yet completed.', () => store.kv.admission.store.ops);
+  gauge('operations_in_flight', 'Operations accepted but not yet completed.', () => store.kv.admission.store.count);
   gauge('operations_in_flight_bytes', 'Bytes of the operations in flight.', () => store.kv.admission.store.bytes);
   const { writes } = store.kv.admission;
   gauge('writes_under_way', 'Writes proposed that have no outcome yet.', () => writes.ops);

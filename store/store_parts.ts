@@ -4,6 +4,7 @@ import type { MultiRaftOptionsInput } from '../src/consensus/host/options.js';
 import type { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
 import type { RaftLog } from '../src/consensus/log/raft_log.js';
 import type { LoopLag } from './event_loop_lag.js';
+import type { StoreMemory } from './memory/store_memory.js';
 import type { PlacementCalls, PlacementConnector } from './placement/placement_calls.js';
 import type { RecordedVersion } from './placement/recorded_version.js';
 import type { Registration } from './placement/registration.js';
@@ -19,6 +20,7 @@ export interface StoreParts extends Pick<
   readonly clusterId: number;
   readonly storeId: number;
   readonly incarnation: number;
+  readonly memory: StoreMemory;
   readonly raftLog: RaftLog;
   readonly lineage: LineageTracker;
   readonly connector: PlacementConnector;

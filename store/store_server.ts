@@ -21,6 +21,8 @@ import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { failedStartCloseMsMax } from './limits.js';
+import { chooseMemoryBytes, measureMemory } from './memory/available_memory.js';
+import { createStoreMemory, type StoreMemory } from './memory/store_memory.js';
 import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
@@ -171,11 +173,24 @@ export class StoreServer {
     const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
-    const engineSettings = { ...config.engine, binding, accelerator, path: directory.enginePath, onFatal: fatal };
+    const memory = this.#divideMemory();
+    const caches = {
+      cacheBytes: memory.block_cache.bytesMax,
+      valueCacheBytes: memory.value_cache.bytesMax,
+      writeBufferBytes: memory.write_buffers.bytesMax,
+    };
+    const engineSettings = {
+      ...config.engine,
+      ...caches,
+      binding,
+      accelerator,
+      path: directory.enginePath,
+      onFatal: fatal,
+    };
     this.#engine = await openEngine({ ...engineSettings, releasesWalSpace: isEmbedded }, logger);
-    const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
+    const { segmentBytes, cacheBytes: _cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
-    this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
+    this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: memory.log_cache.bytesMax });
     const lineage = await this.#openLineage(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, lineage, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
@@ -187,6 +202,7 @@ export class StoreServer {
       runtime,
       logger,
       disk,
+      memory,
       engine: this.#engine,
       raftLog: this.#raftLog,
       lineage,
@@ -217,11 +233,12 @@ export class StoreServer {
       // A client that needs no token sends none, so its first frame may already be large.
       if (store.access.admit({ identity }).error === undefined) stream.allowLargeFrames();
       clients.accept(stream, identity);
-    });
+    }, memory.incoming);
     let registry: Registry | null = null;
-    const streams = shareStreams(runtime, (id) => id === storeId || transport.isConnected(id));
+    const streams = shareStreams(runtime, (id) => id === storeId || transport.isConnected(id), memory.streams);
     const services = this.#createServices(store, streams, () => registry);
-    this.#grpc = await port.serve({ services, acceptFrames, isServing: false });
+    const portMemory = { incoming: memory.incoming, requests: memory.grpc_requests, responses: memory.grpc_responses };
+    this.#grpc = await port.serve({ services, acceptFrames, memory: portMemory, isServing: false });
     await this.#registration.announce(lineage);
     this.#checkOpen();
     await store.start();
@@ -234,6 +251,20 @@ export class StoreServer {
       this.#metrics = await metrics.startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
+  }
+
+  #divideMemory(): StoreMemory {
+    const { config, logger } = this.#options;
+    const memoryBytes = chooseMemoryBytes(config.memoryBytes, measureMemory());
+    const memory = createStoreMemory(memoryBytes, config);
+    const neededBytes = memory.total.bytesMax;
+    if (neededBytes > memoryBytes) {
+      logger.warn(
+        { memoryBytes, neededBytes },
+        'the store may exceed its memory: raise memory_bytes, or shrink the caches',
+      );
+    }
+    return memory;
   }
 
   async #openLineage(
@@ -304,9 +335,11 @@ export class StoreServer {
     const tls = this.#tls?.accepting ?? null;
     const admit: Admit = (caller) => store.access.admit(caller);
     const common = { tls, admit, streams: await streams(), runtime: store.clusterRuntime, logger };
+    const { incoming, redis_commands: commands } = store.memory;
     if (redis !== null && redisAddress !== undefined) {
       this.#redis = await redis.start({
         ...common,
+        memory: { incoming, commands },
         address: redisAddress,
         cluster: { ...cluster, keyspace: config.redisKeyspace },
         storeId: store.replicas.storeId,
@@ -319,7 +352,12 @@ export class StoreServer {
     }
     if (denoKv !== null && denoKvAddress !== undefined) {
       const keyspace = config.denoKvKeyspace;
-      this.#denoKv = await denoKv.start({ ...common, address: denoKvAddress, cluster: { ...cluster, keyspace } });
+      this.#denoKv = await denoKv.start({
+        ...common,
+        incoming,
+        address: denoKvAddress,
+        cluster: { ...cluster, keyspace },
+      });
     }
   }
 

@@ -4,14 +4,18 @@ import { text } from 'node:stream/consumers';
 import type { SecureContextOptions } from 'node:tls';
 
 /** Reads a /metrics page and sums each metric over its labels. `tls` holds the certificate and the CAs. */
-export function scrape(address: string, tls: SecureContextOptions | null = null): Promise<Map<string, number>> {
+export async function scrape(address: string, tls: SecureContextOptions | null = null): Promise<Map<string, number>> {
+  return parse(await readMetricsPage(address, tls));
+}
+
+export function readMetricsPage(address: string, tls: SecureContextOptions | null = null): Promise<string> {
   return new Promise((resolve, reject) => {
     // Use a new connection, because a store that was paused may have closed the previous one.
     const options = { ...tls, agent: false };
     const page = `${address}/metrics`;
     const request = tls === null ? get(`http://${page}`, options) : getSecurely(`https://${page}`, options);
     request.on('error', reject).on('response', (response) => {
-      text(response).then(parse).then(resolve, reject);
+      text(response).then(resolve, reject);
     });
   });
 }

@@ -20,5 +20,7 @@ labels:
   zone: a
 # The number of stores on this machine, or auto for one per two cores. They use consecutive ports.
 processes: 1
+# The memory of all stores of this machine. It defaults to the limit of their container or systemd unit.
+# memory_bytes: 2GiB
 metrics_address: 127.0.0.1:9100
 log_level: info

@@ -29,6 +29,7 @@ store:
   # The stores in each pod, which share its volume. docs/planning.md says what each needs.
   processes: 1
   storage: { size: 50Gi, className: '' }
+  # The stores of a pod size themselves to its memory limit, or else to its request. Give each of them 2Gi.
   resources: { requests: { cpu: '1', memory: 2Gi } }
   nodeSelector: {}
   tolerations: []

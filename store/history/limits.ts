@@ -37,8 +37,6 @@ export const changeWaitMsMax = 30_000;
 
 /** Open read snapshots per store. Each holds an engine view. */
 export const readSnapshotsMax = 16;
-/** Bytes of the changes that all read snapshots of a store collect while they are being opened. */
-export const snapshotOverlayBytesMax = 128 * 1024 * 1024;
 /** Bytes charged for a collected change in addition to its key and row. */
 export const overlayChangeBytes = 160;
 /** How long a store waits for its replicas to reach a snapshot's revision, in milliseconds. */

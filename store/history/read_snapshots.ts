@@ -21,9 +21,9 @@ import { tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
 import { checkHistoryVersion } from './history_service.js';
 import { readSnapshotsMax, snapshotCatchUpPollMs, snapshotCatchUpMs, snapshotPagesInFlightMax } from './limits.js';
-import { type OverlayBudget, type PageRequest, SnapshotPart } from './snapshot_part.js';
+import { type PageRequest, SnapshotPart } from './snapshot_part.js';
 
-export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion'> {
+export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'memory'> {
   readonly replicas: Replicas;
   readonly admission: StoreAdmission;
   readonly deadlines: DeadlineWheel;
@@ -55,7 +55,6 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
   readonly #options: ReadSnapshotsOptions;
   /** By user, keyspace and id, so that no user can reach the snapshot of another. */
   readonly #open = new Map<string, OpenSnapshot>();
-  readonly #budget: OverlayBudget = { bytes: 0 };
   #pagesInFlight = 0;
 
   constructor(options: ReadSnapshotsOptions) {
@@ -140,7 +139,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
       .filter((machine) => machine.findReadObstacle() === null);
     this.#open.set(name, {
       view,
-      parts: machines.map((machine) => new SnapshotPart(machine, span, this.#budget)),
+      parts: machines.map((machine) => new SnapshotPart(machine, span, this.#options.memory.read_snapshots)),
       revision: machines.reduce((highest, { revision }) => Math.max(highest, revision), 0),
       idle: { ...notInWheel, expire: () => void this.#close(name) },
     });

@@ -1,3 +1,4 @@
+import type { MemoryAccount } from '../../src/base/memory_account.js';
 import { assert } from '../../src/base/assert.js';
 import { hasPrefix, inRange, type KeySpan, keyAfter } from '../../src/model/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
@@ -12,7 +13,7 @@ import { getEpoch } from '../shard/descriptor.js';
 import type { ShardState } from '../shard/shard_state.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { overlayChangeBytes, snapshotOverlayBytesMax, snapshotReadBytesMax } from './limits.js';
+import { overlayChangeBytes, snapshotReadBytesMax } from './limits.js';
 import { resolvedRevision } from './shard_history.js';
 
 /** A change that was applied after the view had been opened. A null row deletes the key. */
@@ -23,11 +24,6 @@ type Collected = { readonly revision: number; readonly key: Buffer } & (
 interface OverlayRow {
   readonly key: Buffer;
   readonly value: Buffer | null;
-}
-
-/** The bytes that all snapshots of a store have collected. */
-export interface OverlayBudget {
-  bytes: number;
 }
 
 export interface PageRequest extends KeySpan {
@@ -52,7 +48,7 @@ export class SnapshotPart implements ChangeListener {
   /** A Raft snapshot replaces the shard's state, which is how it is detected. */
   readonly #shardState: ShardState;
   readonly #range: RowRange;
-  readonly #budget: OverlayBudget;
+  readonly #budget: MemoryAccount;
   #bytes = 0;
   #collected: Collected[] = [];
   /** In key order. These rows are newer than the deleted ranges. */
@@ -62,7 +58,7 @@ export class SnapshotPart implements ChangeListener {
   #timeUs: number;
 
   /** The view must be opened synchronously with this call. */
-  constructor(machine: ShardStateMachine, span: KeySpan, budget: OverlayBudget) {
+  constructor(machine: ShardStateMachine, span: KeySpan, budget: MemoryAccount) {
     this.#machine = machine;
     this.shard = machine.shard;
     this.#keys = machine.shardKeys;
@@ -85,7 +81,7 @@ export class SnapshotPart implements ChangeListener {
     const row = change.kind === 'set' ? Buffer.concat([change.head, change.value]) : null;
     this.#collected.push(change.kind === 'deleteRange' ? { revision, key, end: change.end } : { revision, key, row });
     this.#charge(overlayChangeBytes + key.length + (row?.length ?? 0));
-    if (this.#budget.bytes > snapshotOverlayBytesMax) this.close();
+    if (this.#budget.freeBytes < 0) this.close();
   }
 
   /** Fixes the state at a revision if the replica has resolved it. Otherwise it keeps collecting. */
@@ -167,7 +163,7 @@ export class SnapshotPart implements ChangeListener {
 
   #charge(bytes: number): void {
     this.#bytes += bytes;
-    this.#budget.bytes += bytes;
+    this.#budget.add(bytes);
     assert(this.#bytes >= 0 && this.#budget.bytes >= this.#bytes, 'the budget counts the bytes of every part');
   }
 }

@@ -72,7 +72,7 @@ export type BatchTarget = Pick<
  * they exceed the frame limits. While the connection is blocked, results are queued here. If too many bytes
  * are queued, the stream applies backpressure by no longer reading from the client.
  *
- * Unread responses use a budget that all clients share (responseBytesMax). The stream is therefore closed
+ * Unread responses are counted in a memory account that all clients share. The stream is therefore closed
  * when it stays blocked for the maximum operation timeout, or immediately if the client is not authenticated.
  */
 export class BatchStream implements Caller {
@@ -253,7 +253,7 @@ export class BatchStream implements Caller {
   }
 
   #maybeEnd(): void {
-    if (!this.#ending || this.#closed || this.load.ops > 0 || this.#results.length > 0) return;
+    if (!this.#ending || this.#closed || this.load.count > 0 || this.#results.length > 0) return;
     // There is no event for the connection having sent its last frame.
     this.#end(null);
   }

@@ -40,7 +40,7 @@ const linearizableGet = { consistency: Consistency.LINEARIZABLE };
 
 export interface KvServiceOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion' | 'lineage'
+  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion' | 'lineage' | 'memory'
 > {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -65,7 +65,7 @@ export class KvService {
   readonly counters = { ...noKvCounts };
   readonly load: LoadMeter;
   readonly meter: RequestMeter;
-  readonly admission = new StoreAdmission();
+  readonly admission: StoreAdmission;
   readonly limiters: KeyspaceLimiters;
   readonly deadlines: DeadlineWheel;
   readonly watches: Watches;
@@ -86,7 +86,8 @@ export class KvService {
   readonly #pipeline: RequestPipeline;
 
   constructor(options: KvServiceOptions) {
-    const { runtime, replicas, access } = options;
+    const { runtime, replicas, access, memory } = options;
+    this.admission = new StoreAdmission(memory);
     this.clusterId = options.clusterId;
     this.storeId = options.storeId;
     this.#replicas = replicas;
@@ -97,13 +98,18 @@ export class KvService {
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.limiters = new KeyspaceLimiters(runtime);
     this.deadlines = new DeadlineWheel(runtime);
-    this.reservations = new Reservations(runtime, this.deadlines, ({ machine, group }, encodedKey) => {
-      const key = machine.shardKeys.fromEncoded(encodedKey);
-      if (!machine.shardKeys.contains(key)) return null;
-      return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
-    });
+    this.reservations = new Reservations(
+      runtime,
+      this.deadlines,
+      memory.reservations,
+      ({ machine, group }, encodedKey) => {
+        const key = machine.shardKeys.fromEncoded(encodedKey);
+        if (!machine.shardKeys.contains(key)) return null;
+        return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
+      },
+    );
     this.#batcher = new ReadBatcher(replicas, options.meter.engineReads, options.fatal);
-    this.watches = new Watches(replicas, access, this.admission);
+    this.watches = new Watches(replicas, access, this.admission, memory.watches);
     this.#freshness = new Freshness(() => runtime.nowMs(), options.uptimeMs);
     this.#reads = new KvReads({ ...options, context: this, batcher: this.#batcher, freshness: this.#freshness });
     const revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);

@@ -1,16 +1,15 @@
+import { MemoryAccount } from '../../src/base/memory_account.js';
 import { DelayWindow } from '../../src/model/delay_window.js';
 import type { OverloadLimit } from '../../src/model/overload_limits.js';
 import type { Mutation } from '../../src/net/wire/kv_codec.js';
 import type { TtlIndex } from '../expiry/ttl_index.js';
 import {
   admissionFactors,
-  responseBytesMax,
   busyRetryAfterMs,
   busyRetryAfterMsMax,
   opOverheadBytes,
   shardBytesMax,
   shardOpsMax,
-  storeBytesMax,
   storeOpsMax,
   streamBytesMax,
   streamOpsMax,
@@ -20,29 +19,20 @@ import {
   writeWindowGrowthOps,
   writeWindowOpsMin,
 } from '../limits.js';
+import type { StoreMemory } from '../memory/store_memory.js';
 import type { Priority } from './write_priority.js';
 
-/** Counts the operations and bytes in flight. */
-export class Load {
-  ops = 0;
-  bytes = 0;
+/** The operations that one connection has in flight. */
+export class Load extends MemoryAccount {
   /** Bytes of responses that the client has not read yet. */
   responseBytes = 0;
 
-  add(bytes: number): void {
-    this.ops++;
-    this.bytes += bytes;
-  }
-
-  remove(bytes: number): void {
-    this.ops--;
-    this.bytes -= bytes;
-  }
-
-  hasCapacity(bytes: number, opsMax: number, bytesMax: number, factor: number): boolean {
-    return this.ops < opsMax * factor && this.bytes + bytes <= bytesMax * factor;
+  constructor() {
+    super({ countMax: streamOpsMax, bytesMax: streamBytesMax });
   }
 }
+
+const shardLimits = { countMax: shardOpsMax, bytesMax: shardBytesMax };
 
 /** The name of a limit that can reject an operation. */
 type BusyLimit = keyof StoreAdmission['rejections'];
@@ -53,7 +43,7 @@ type BusyLimit = keyof StoreAdmission['rejections'];
  * proposal to outcome, even beyond the client's deadline, and admits fewer while all of them are too slow.
  */
 export class StoreAdmission {
-  readonly store = new Load();
+  readonly store: MemoryAccount;
   /** Operations rejected so far, by limit. */
   readonly rejections = {
     stream_in_flight: 0,
@@ -71,20 +61,26 @@ export class StoreAdmission {
     opsMax: storeOpsMax,
     growthOps: writeWindowGrowthOps,
   });
-  readonly #shards = new Map<number, Load>();
+  readonly #responses: MemoryAccount;
+  readonly #shards = new Map<number, MemoryAccount>();
+
+  constructor({ operations, responses }: Pick<StoreMemory, 'operations' | 'responses'>) {
+    this.store = operations;
+    this.#responses = responses;
+  }
 
   /**
-   * Whether a client may be sent another response. Its unread bytes must not exceed the free budget. `stream`
+   * Whether a client may be sent another response. Its unread bytes must not exceed the free memory. `stream`
    * is null for a unary call, whose response is not counted.
    */
   hasCapacityFor(stream: Load | null): boolean {
-    return (stream?.responseBytes ?? 0) <= responseBytesMax - this.store.responseBytes;
+    return this.#responses.isFairShare(stream?.responseBytes ?? 0);
   }
 
   /** Accounts for response bytes that a client has not read yet. A negative number releases them. */
   trackResponseBytes(stream: Load, bytes: number): void {
     stream.responseBytes += bytes;
-    this.store.responseBytes += bytes;
+    this.#responses.add(bytes);
   }
 
   /** Returns 0 to admit a write, or else a retry delay in milliseconds close to the current write latency. */
@@ -105,25 +101,24 @@ export class StoreAdmission {
   admit(stream: Load | null, shardId: number, bodyBytes: number, priority: Priority = 'ordinary'): BusyLimit | null {
     const factor = admissionFactors[priority];
     const bytes = bodyBytes + opOverheadBytes;
-    if (stream?.hasCapacity(bytes, streamOpsMax, streamBytesMax, factor) === false)
-      return this.#reject('stream_in_flight');
-    if (!this.store.hasCapacity(bytes, storeOpsMax, storeBytesMax, factor)) return this.#reject('store_in_flight');
+    if (stream?.fits(bytes, 1, factor) === false) return this.#reject('stream_in_flight');
+    if (!this.store.fits(bytes, 1, factor)) return this.#reject('store_in_flight');
     let shard = this.#shards.get(shardId);
-    if (shard?.hasCapacity(bytes, shardOpsMax, shardBytesMax, factor) === false) return this.#reject('shard_in_flight');
-    if (shard === undefined) this.#shards.set(shardId, (shard = new Load()));
-    stream?.add(bytes);
-    this.store.add(bytes);
-    shard.add(bytes);
+    if (shard?.fits(bytes, 1, factor) === false) return this.#reject('shard_in_flight');
+    if (shard === undefined) this.#shards.set(shardId, (shard = new MemoryAccount(shardLimits)));
+    stream?.take(bytes);
+    this.store.take(bytes);
+    shard.take(bytes);
     return null;
   }
 
   release(stream: Load | null, shardId: number, bodyBytes: number): void {
     const bytes = bodyBytes + opOverheadBytes;
-    stream?.remove(bytes);
-    this.store.remove(bytes);
+    stream?.release(bytes);
+    this.store.release(bytes);
     const shard = this.#shards.get(shardId);
-    shard?.remove(bytes);
-    if (shard?.ops === 0) this.#shards.delete(shardId);
+    shard?.release(bytes);
+    if (shard?.count === 0) this.#shards.delete(shardId);
   }
 
   #retryDelayMs(): number {

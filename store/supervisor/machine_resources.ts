@@ -1,11 +1,11 @@
 import { existsSync, readFileSync, statfsSync, statSync } from 'node:fs';
-import { availableParallelism, totalmem } from 'node:os';
+import { availableParallelism } from 'node:os';
 import { dirname, resolve } from 'node:path';
+import { type AvailableMemory, measureMemory } from '../memory/available_memory.js';
 
 /** What the stores of one machine share. */
-export interface MachineResources {
+export interface MachineResources extends AvailableMemory {
   readonly cores: number;
-  readonly memoryBytes: number;
   /** Returns the file system that holds a directory, or will hold it once it is created. */
   findDisk(directory: string): { readonly device: number; readonly totalBytes: number };
 }
@@ -14,8 +14,7 @@ export interface MachineResources {
 export function measureMachine(): MachineResources {
   return {
     cores: Math.min(availableParallelism(), readCpuQuota()),
-    // Without a limit, constrainedMemory() returns 0 or a huge number, depending on the version of Node.js.
-    memoryBytes: Math.min(totalmem(), process.constrainedMemory() || Infinity),
+    ...measureMemory(),
     findDisk: (directory) => {
       let path = resolve(directory);
       while (!existsSync(path)) path = dirname(path);

@@ -2,7 +2,9 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConfigError } from '../../src/base/config/config_schema.js';
 import { parseHostPort } from '../../src/net/transport/port/host_port.js';
-import { cacheShareBytesMin, coresPerProcess, memoryBytesPerProcess, processesMax } from '../limits.js';
+import { cacheShareBytesMin, coresPerProcess, processesMax } from '../limits.js';
+import { chooseMemoryBytes } from '../memory/available_memory.js';
+import { memoryBytesRecommended } from '../memory/limits.js';
 import type { StoreConfig } from '../store_config.js';
 import type { MachineResources } from './machine_resources.js';
 
@@ -33,7 +35,10 @@ export function planProcesses(
   explicit: ReadonlySet<string>,
   machine: MachineResources,
 ): PlannedProcess[] {
-  const wanted = config.processes === 'auto' ? chooseProcessCount(machine) : Number(config.processes);
+  const wanted =
+    config.processes === 'auto'
+      ? chooseProcessCount(machine.cores, config.memoryBytes ?? machine.memoryBytes)
+      : Number(config.processes);
   const existing = findExistingIndexes(config.dataDir);
   const hasSingleStore = holdsStore(config.dataDir);
   if (hasSingleStore && existing.includes(0)) {
@@ -46,7 +51,7 @@ export function planProcesses(
     const dataDir = index === 0 && hasSingleStore ? config.dataDir : join(config.dataDir, `process-${index}`);
     return { index, dataDir, disk: machine.findDisk(dataDir) };
   });
-  const caches = divideCaches(config, explicit, indexes.length, machine.memoryBytes);
+  const memory = divideMemory(config, indexes.length, machine);
   return located.map(({ index, dataDir, disk }) => {
     const onDisk = located.filter((other) => other.disk.device === disk.device).length;
     const capacity = config.capacityBytes === 0 ? disk.totalBytes / onDisk : config.capacityBytes / indexes.length;
@@ -55,7 +60,7 @@ export function planProcesses(
     const addresses = listAddresses(config).map(([name, address]) => [name, shiftPort(address, index)] as const);
     const settings = {
       ...Object.fromEntries(addresses),
-      ...caches,
+      ...memory,
       data_dir: dataDir,
       capacity_bytes: Math.ceil(capacity),
       disk_reserve_bytes: reserve,
@@ -65,8 +70,8 @@ export function planProcesses(
   });
 }
 
-function chooseProcessCount({ cores, memoryBytes }: MachineResources): number {
-  const count = Math.floor(Math.min(cores / coresPerProcess, memoryBytes / memoryBytesPerProcess));
+function chooseProcessCount(cores: number, memoryBytes: number): number {
+  const count = Math.floor(Math.min(cores / coresPerProcess, memoryBytes / memoryBytesRecommended));
   return Math.min(processesMax, Math.max(1, count));
 }
 
@@ -81,30 +86,22 @@ function findExistingIndexes(dataDir: string): number[] {
     .map((name) => Number(name.slice('process-'.length)));
 }
 
-/**
- * A configured cache is the total of the machine. A default is the size for one store, and shrinks only if
- * the machine has too little memory for all of them.
- */
-function divideCaches(
-  { engine, raft }: StoreConfig,
-  explicit: ReadonlySet<string>,
+/** A configured size is the total of the machine. Each store derives the other sizes from its budget. */
+function divideMemory(
+  { memoryBytes, engine, raft }: StoreConfig,
   count: number,
-  memoryBytes: number,
+  machine: MachineResources,
 ): Record<string, number> {
   const caches = {
     'engine.cache_bytes': engine.cacheBytes,
     'engine.value_cache_bytes': engine.valueCacheBytes,
-    'engine.write_buffer_bytes': engine.writeBufferBytes ?? 0,
+    'engine.write_buffer_bytes': engine.writeBufferBytes,
     'raft.cache_bytes': raft.cacheBytes,
   };
-  const defaultShare = Math.min(1, memoryBytes / (count * memoryBytesPerProcess));
-  const shares = Object.entries(caches)
-    .filter(([, bytes]) => bytes > 0)
-    .map(([name, bytes]) => {
-      const share = Math.floor(explicit.has(name) ? bytes / count : bytes * defaultShare);
-      return [name, Math.max(share, Math.min(bytes, cacheShareBytesMin))] as const;
-    });
-  return Object.fromEntries(shares);
+  const shares = Object.entries(caches).flatMap(([name, bytes = 0]) =>
+    bytes === 0 ? [] : [[name, Math.max(Math.floor(bytes / count), Math.min(bytes, cacheShareBytesMin))] as const],
+  );
+  return { memory_bytes: chooseMemoryBytes(memoryBytes, machine, count), ...Object.fromEntries(shares) };
 }
 
 function listAddresses(config: StoreConfig): (readonly [name: string, address: string])[] {

@@ -1,3 +1,4 @@
+import type { MemoryAccount } from '../../src/base/memory_account.js';
 import { type Footprint, type FootprintRange, emptyKeySet } from '../../src/model/footprint.js';
 import { reservationMs } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
@@ -12,13 +13,7 @@ import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
 import { findPriority } from '../kv/write_priority.js';
 import { leaderError } from '../kv/wrong_replica.js';
-import {
-  busyRetryAfterMs,
-  opOverheadBytes,
-  outdatedChecksMax,
-  reservationHoldMsMax,
-  reservedBytesMax,
-} from '../limits.js';
+import { busyRetryAfterMs, opOverheadBytes, outdatedChecksMax, reservationHoldMsMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { findLockOwner, takesLocks } from './keyed_step.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
@@ -80,9 +75,10 @@ export class Reservations {
   readonly #turns = new Map<string, Set<Reservation>>();
   /** The writes that wait, by shard and session. */
   readonly #delayed = new Map<string, Set<DelayedWrite>>();
-  #bytes = 0;
+  readonly #memory: MemoryAccount;
 
-  constructor(runtime: Pick<Runtime, 'nowMs'>, deadlines: DeadlineWheel, readNow: ReadNow) {
+  constructor(runtime: Pick<Runtime, 'nowMs'>, deadlines: DeadlineWheel, memory: MemoryAccount, readNow: ReadNow) {
+    this.#memory = memory;
     this.#readNow = readNow;
     this.#runtime = runtime;
     this.#deadlines = deadlines;
@@ -205,7 +201,7 @@ export class Reservations {
     const { reads, writes, ranges, returnRow } = step;
     const { shardId, body } = call.op;
     const bytes = body.length + (1 + reads.length + writes.length + ranges.length) * opOverheadBytes;
-    if (this.#bytes + bytes > reservedBytesMax) {
+    if (!this.#memory.fits(bytes)) {
       call.fail(serverIsBusy('reservations', busyRetryAfterMs));
       return;
     }
@@ -230,7 +226,7 @@ export class Reservations {
       heldFor: toHeldFor(shardId, step),
     };
     this.#reservations.set(name, reservation);
-    this.#bytes += bytes;
+    this.#memory.add(bytes);
     call.onDone(() => {
       if (reservation.grantedMs === null) this.#end(reservation);
     });
@@ -273,7 +269,7 @@ export class Reservations {
     if (this.#reservations.get(reservation.name) !== reservation) return;
     this.#reservations.delete(reservation.name);
     if (reservation.heldFor !== null) removeFrom(this.#turns, reservation.heldFor, reservation);
-    this.#bytes -= reservation.bytes;
+    this.#memory.add(-reservation.bytes);
     this.#deadlines.remove(reservation);
     this.#release(reservation.shardId, reservation.claim);
     const { call } = reservation;

@@ -1,3 +1,4 @@
+import type { MemoryAccount } from '../../src/base/memory_account.js';
 import { inMicrotask } from '../../src/base/microtask.js';
 import type { Permissions } from '../../src/access/permissions.js';
 import { must } from '../../src/base/assert.js';
@@ -8,7 +9,7 @@ import type { StoreAccess } from '../access/store_access.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { leaderError, unreadableError } from '../kv/wrong_replica.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
-import { busyRetryAfterMs, watchedBytesTotalMax, watchesMax } from '../limits.js';
+import { busyRetryAfterMs, watchesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -43,13 +44,14 @@ export class Watches {
   #due: StoreWatch[] = [];
   /** Watches with pending changes whose clients have too many unread responses. */
   readonly #parked = new Set<StoreWatch>();
-  #countedBytes = 0;
+  readonly #memory: MemoryAccount;
   /** Open watches. */
   count = 0;
-  /** Tests lower these limits. */
-  readonly limits = { watches: watchesMax, bytes: watchedBytesTotalMax };
+  /** Tests lower this limit. */
+  readonly limits = { watches: watchesMax };
 
-  constructor(replicas: Replicas, access: StoreAccess, admission: StoreAdmission) {
+  constructor(replicas: Replicas, access: StoreAccess, admission: StoreAdmission, memory: MemoryAccount) {
+    this.#memory = memory;
     this.#replicas = replicas;
     this.#access = access;
     this.#admission = admission;
@@ -146,7 +148,7 @@ export class Watches {
     watches.delete(watch);
     this.count--;
     this.#parked.delete(watch);
-    this.#countedBytes -= watch.countedBytes;
+    this.#memory.add(-watch.countedBytes);
     watch.countedBytes = 0;
     watch.credit = 0;
     // Drop the pending changes.
@@ -185,8 +187,8 @@ export class Watches {
       watch.credit--;
       watch.caller.respond(watch, ResultKind.watch, watch.take(machine.revision));
     }
-    if (this.#countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.requireReread();
-    this.#countedBytes += watch.bytes - watch.countedBytes;
+    if (watch.bytes > watch.countedBytes && !this.#memory.fits(watch.bytes - watch.countedBytes)) watch.requireReread();
+    this.#memory.add(watch.bytes - watch.countedBytes);
     watch.countedBytes = watch.bytes;
   }
 }

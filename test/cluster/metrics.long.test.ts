@@ -34,7 +34,7 @@ const storeMetrics = [
   ...['event_loop_lag_seconds', 'operations_in_flight', 'operations_in_flight_bytes', 'engine_write_backlog_bytes'],
   ...['busy_rejections_total', 'admission_refusals_total', 'deadlines_expired_total', 'raft_messages_dropped_total'],
   ...['disk_total_bytes', 'disk_free_bytes', 'disk_used_bytes', 'write_seconds', 'build_info'],
-  ...['engine_compaction_debt_bytes', 'engine_level0_files'],
+  ...['engine_compaction_debt_bytes', 'engine_level0_files', 'memory_account_bytes'],
   ...['disk_stalled', 'disk_full', 'placement_session_up', 'quarantined_replicas'],
   ...['read_seconds', 'lock_wait_seconds', 'conflicts_total', 'slow_requests_total', 'request_errors_total'],
 ];
@@ -74,7 +74,11 @@ function namesIn(expression: string): string[] {
 }
 
 t.test('stores and placement members export the required metrics and follow the Prometheus conventions', async (t) => {
-  const cluster = await clusterFor(t, { stores: 3, placementFlags: ['--store-disconnect-ms', '3000'] });
+  const cluster = await clusterFor(t, {
+    stores: 3,
+    storeFlags: ['--memory-bytes', '1GiB', '--raft-cache-bytes', '1MiB'],
+    placementFlags: ['--store-disconnect-ms', '3000'],
+  });
   await cluster.createKeyspace('default', { shards: 6 });
   const client = await SkerryClient.connect({ placement: cluster.placement, timeoutMs: 60_000 });
   for (let i = 0; i < 32; i++) await client.set(`key-${i}`, 'value');
@@ -99,6 +103,8 @@ t.test('stores and placement members export the required metrics and follow the 
     t.equal(name.endsWith('_total'), type === 'counter', `${name} is a ${type}`);
     t.notMatch(name, /_(ms|us|millis|milliseconds|kb|mb|kib|mib|percent)(_|$)/, `${name} is in base units`);
   }
+  const limitOf = (account: string): number => sampleOf(store, `skerry_memory_account_max_bytes{account="${account}"}`);
+  t.strictSame(['total', 'block_cache', 'log_cache'].map(limitOf), [2 ** 30, 2 ** 27, 2 ** 20]);
   const sum = (name: string): number => stores.reduce((total, page) => total + sampleOf(page, name), 0);
   t.ok(sum('skerry_writes_total') >= 32, 'the writes were counted');
   t.equal(sum('skerry_write_seconds_count'), sum('skerry_writes_total'), 'each with the time that it took');

@@ -62,7 +62,10 @@ interface Container {
   readonly env: readonly {
     readonly name: string;
     readonly value?: string;
-    readonly valueFrom?: { readonly fieldRef: { readonly fieldPath: string } };
+    readonly valueFrom?: {
+      readonly fieldRef?: { readonly fieldPath: string };
+      readonly resourceFieldRef?: { readonly resource: string };
+    };
   }[];
 }
 
@@ -194,12 +197,14 @@ function startPod(server: string, index: number, folder: string, settings: strin
   const { command = [], env = [] } = find('StatefulSet', `db-${server}`)?.spec?.template.spec.containers[0] ?? {};
   const fields = new Map([
     ['spec.nodeName', 'node'],
+    ['requests.memory', String(2 ** 31)],
     ['metadata.name', `db-${server}-${index}`],
     ["metadata.labels['apps.kubernetes.io/pod-index']", `${index}`],
   ]);
   const environment: Record<string, string> = { PATH: `${folder}:${process.env['PATH']}` };
   for (const { name, value, valueFrom } of env) {
-    const text = value ?? fields.get(valueFrom?.fieldRef.fieldPath ?? '') ?? '';
+    const text =
+      value ?? fields.get(valueFrom?.fieldRef?.fieldPath ?? valueFrom?.resourceFieldRef?.resource ?? '') ?? '';
     const expanded = text.replace(/\$\((\w+)\)/g, (_all, other: string) => environment[other] ?? '');
     environment[name] = expanded.replace(/^\/config/, folder);
   }
@@ -343,6 +348,17 @@ t.test(
     });
   },
 );
+
+t.test('a store is sized to its memory request, unless it has a limit or a setting', { skip }, async (t) => {
+  const findSource = (settings: string): string | undefined =>
+    renderPod('store', `tls.insecure=true,${settings}`)?.containers[0]?.env.find(
+      ({ name }) => name === 'SKERRY_STORE_MEMORY_BYTES',
+    )?.valueFrom?.resourceFieldRef?.resource;
+  t.equal(findSource('store.processes=1'), 'requests.memory');
+  for (const other of ['resources.limits.memory=4Gi', 'config.memory_bytes=1GiB', 'resources=null']) {
+    t.equal(findSource(`store.${other}`), undefined, other);
+  }
+});
 
 t.test('a pod with several stores drains, probes and monitors each of them', { skip }, async (t) => {
   const settings = 'tls.insecure=true,store.processes=3,serviceMonitor.enabled=true';

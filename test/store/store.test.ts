@@ -480,7 +480,7 @@ t.test('operations above a shard’s limit are rejected until capacity is releas
   t.strictSame(await world.write(1, [set('a', 'x'.repeat(2_000))]), { error: 'serverIsBusy shard_in_flight' });
   admission.release(null, 1, shardBytesMax - 1_000);
   t.strictSame(await world.write(1, [set('a', 'x'.repeat(2_000))]), applied);
-  t.strictSame([admission.store.ops, admission.store.bytes], [0, 0], 'nothing is left in flight');
+  t.strictSame([admission.store.count, admission.store.bytes], [0, 0], 'nothing is left in flight');
   await world.close();
 });
 

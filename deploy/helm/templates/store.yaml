@@ -51,6 +51,11 @@ spec:
             {{- if gt $processes 1 }}
             - { name: SKERRY_STORE_PROCESSES, value: "{{ $processes }}" }
             {{- end }}
+            {{- $resources := .Values.store.resources | default dict }}
+            {{- if and ($resources.requests | default dict).memory (not ($resources.limits | default dict).memory) (not (.Values.store.config | default dict).memory_bytes) }}
+            # A store finds a memory limit by itself, but not a request.
+            - { name: SKERRY_STORE_MEMORY_BYTES, valueFrom: { resourceFieldRef: { resource: requests.memory } } }
+            {{- end }}
             - { name: SKERRY_STORE_ADDRESS, value: "{{ include "skerry.listenHost" . }}:4100" }
             - { name: SKERRY_STORE_ADVERTISE_ADDRESS, value: "$(POD_NAME).{{ .Release.Name }}-store.{{ .Release.Namespace }}.svc:4100" }
             {{- if .Values.store.redis }}

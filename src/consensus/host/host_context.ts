@@ -1,3 +1,4 @@
+import type { MemoryAccount } from '../../base/memory_account.js';
 import type { Disk, DiskSpaceLevel } from '../../base/disk.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
@@ -25,37 +26,11 @@ export interface MultiRaftConfig {
   readonly options?: MultiRaftOptionsInput;
 }
 
-/** Limits the count and bytes of pending commands, either for one group or for the whole host. */
-export class Budget {
-  readonly countMax: number;
-  readonly bytesMax: number;
-  count = 0;
-  bytes = 0;
-
-  constructor(countMax: number, bytesMax: number) {
-    this.countMax = countMax;
-    this.bytesMax = bytesMax;
-  }
-
-  fits(bytes: number, count = 1): boolean {
-    return this.count + count <= this.countMax && this.bytes + bytes <= this.bytesMax;
-  }
-
-  take(bytes: number): void {
-    this.count++;
-    this.bytes += bytes;
-  }
-
-  release(count: number, bytes: number): void {
-    this.count -= count;
-    this.bytes -= bytes;
-  }
-}
-
 /** The state that all components of a host share. multiraft.ts connects the components. */
 export interface HostContext extends MultiRaftConfig {
   readonly options: MultiRaftOptions;
-  readonly budget: Budget;
+  /** The pending commands of all groups. */
+  readonly budget: MemoryAccount;
   readonly counters: Counters;
   readonly leaseClock: HostLeaseClock;
   /** Runs while the apply loop waits for the engine. */

@@ -1,10 +1,11 @@
+import { MemoryAccount } from '../../base/memory_account.js';
 import { assert } from '../../base/assert.js';
 import type { DiskSpaceLevel } from '../../base/disk.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
 import { MsgType, type Message } from '../../raft/message.js';
 import { noCounts, type Group, type GroupSpec, type MultiRaftStats } from './host.js';
-import { Budget, isRunning, type HostContext, type MultiRaftConfig } from './host_context.js';
+import { isRunning, type HostContext, type MultiRaftConfig } from './host_context.js';
 import { EarlyCampaigns } from './liveness/early_campaigns.js';
 import { HostLiveness } from './liveness/host_liveness.js';
 import { HostLeaseClock } from './liveness/lease_clock.js';
@@ -265,7 +266,7 @@ export class MultiRaft<Result = unknown> {
     const host: HostContext = {
       ...config,
       options,
-      budget: new Budget(options.limits.hostProposals, options.limits.hostProposalBytes),
+      budget: new MemoryAccount({ countMax: options.limits.hostProposals, bytesMax: options.limits.hostProposalBytes }),
       counters: { ...noCounts },
       leaseClock: new HostLeaseClock(runtime, options),
       engineWait: new Stopwatch(),

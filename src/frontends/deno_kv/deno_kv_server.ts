@@ -1,4 +1,5 @@
 import type { Writable } from 'node:stream';
+import type { MemoryAccount } from '../../base/memory_account.js';
 import { parseBearerToken, hashToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, within } from '../../base/runtime.js';
@@ -12,15 +13,7 @@ import { type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js
 import type { Source } from './data/snapshot_read.js';
 import * as calls from './deno_kv_calls.js';
 import { HttpError, serviceUnavailable, toHttpError } from './http_error.js';
-import {
-  arrivingBytesMax,
-  closeGraceMs,
-  openWaitMs,
-  requestBytesMax,
-  requestMsMax,
-  responsePartBytes,
-  watchPingMs,
-} from './limits.js';
+import { closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, responsePartBytes, watchPingMs } from './limits.js';
 import { PacedBody } from './paced_body.js';
 
 export interface DenoKvServerOptions {
@@ -31,6 +24,8 @@ export interface DenoKvServerOptions {
   readonly cluster: KeyspaceOptions;
   readonly admit: Admit;
   readonly streams: OpenStreams;
+  /** Counts the requests that have arrived in part. */
+  readonly incoming: MemoryAccount;
   readonly runtime: Runtime;
   readonly logger: Logger;
 }
@@ -50,7 +45,6 @@ export class DenoKvServer {
   /** The requests in progress. */
   readonly #running = new Set<Promise<void>>();
   /** The buffered bytes of partially received requests. */
-  #arrivingBytes = 0;
 
   private constructor(options: DenoKvServerOptions, server: SocketServer) {
     const { cluster, runtime, logger } = options;
@@ -150,22 +144,23 @@ export class DenoKvServer {
 
   /** Reads the request body. An oversized body is drained, so that the client receives the error. */
   async #read({ body, cut }: HttpExchange): Promise<Buffer> {
-    const late = this.#options.runtime.after(requestMsMax, cut);
+    const { runtime, incoming } = this.#options;
+    const late = runtime.after(requestMsMax, cut);
     const chunks: Buffer[] = [];
     let bytes = 0;
     try {
       for await (const chunk of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
         bytes += chunk.length;
-        this.#arrivingBytes += chunk.length;
+        incoming.add(chunk.length);
         if (bytes > requestBytesMax) throw new HttpError(413, `a request can have at most ${requestBytesMax} bytes`);
-        if (this.#arrivingBytes > arrivingBytesMax)
+        if (!incoming.isFairShare(bytes))
           throw new HttpError(serviceUnavailable, 'this store is receiving too much data; retry later');
         chunks.push(chunk);
       }
       return Buffer.concat(chunks);
     } finally {
       late.cancel();
-      this.#arrivingBytes -= bytes;
+      incoming.add(-bytes);
       body.resume();
     }
   }

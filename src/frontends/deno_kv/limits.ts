@@ -38,8 +38,6 @@ export const denoNotificationKeys = 16;
 export const requestBytesMax = 2 * 1024 * 1024;
 /** The timeout for receiving a request. */
 export const requestMsMax = 30_000;
-/** The total size of partially received requests. Above it, requests fail with 503. */
-export const arrivingBytesMax = 64 * 1024 * 1024;
 /** How long a closing server waits for requests in progress. It exceeds the timeout of a write. */
 export const closeGraceMs = 12_000;
 /** How long a request waits for a store that has just started. */

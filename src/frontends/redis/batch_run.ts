@@ -20,7 +20,7 @@ export interface BatchTask extends BatchedCommand {
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
 }
 
-export interface BatchOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex'> {
+export interface BatchOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex' | 'memory'> {
   readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   /** Returns the active cluster version. */
@@ -43,11 +43,11 @@ interface BatchResult {
 export async function runBatch(
   transaction: RawTransaction,
   tasks: readonly BatchTask[],
-  { client, runtime, clusterVersion, discard, buildIndex }: BatchOptions,
+  { client, runtime, clusterVersion, discard, buildIndex, memory }: BatchOptions,
   writesAhead: boolean,
 ): Promise<BatchResult> {
   const writeAheadClient = writesAhead ? client : undefined;
-  const options = { discard, buildIndex, clusterVersion: clusterVersion(), writeAheadClient };
+  const options = { discard, buildIndex, memory, clusterVersion: clusterVersion(), writeAheadClient };
   const rows = tasks.flatMap(knownRows);
   if (rows.length > 0) await transaction.prefetch(rows);
   const isConcurrent = tasks.every(({ isReadOnly, isOrdered }) => isReadOnly === true && isOrdered !== true);

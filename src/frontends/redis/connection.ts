@@ -1,3 +1,4 @@
+import { MemoryAccount } from '../../base/memory_account.js';
 import type { Identity } from '../../model/identity.js';
 import { redactSecrets } from '../../base/redact.js';
 import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
@@ -17,6 +18,8 @@ import {
   unauthenticatedUnreadBytesMax,
   transactionBytesMax,
   pendingRequestBytesMax,
+  sparedBytesMax,
+  sparedPendingBytesMax,
   unreadBytesMax,
   unreadRepliesMax,
 } from './limits.js';
@@ -87,7 +90,10 @@ export class Connection extends RedisSession {
   });
   readonly #writer = new ReplyWriter();
   #pendingReplies: PendingReply[] = [];
-  #pendingBytes = 0;
+  /** The memory of the pending requests and their replies. */
+  readonly #pending = new MemoryAccount({}, this.frontend.memory.commands);
+  /** The memory of what cannot run yet: an incomplete request, and the commands before EXEC. */
+  readonly #incoming = new MemoryAccount({}, this.frontend.memory.incoming);
   /** Received requests that wait for an exclusive request to finish, or for the client to read replies. */
   #held: Request[] = [];
   /** The protocol error that follows the held requests. No further input is parsed. */
@@ -134,12 +140,26 @@ export class Connection extends RedisSession {
     this.#willFlush = true;
     try {
       for (const request of this.#parser.read(chunk)) this.#held.push(request);
+      this.#checkIncoming();
     } catch (error) {
       this.#malformed = toErrorReply(error);
     }
     this.handleHeld();
     this.#willFlush = isPlanned;
     if (!isPlanned) this.#flush();
+  }
+
+  #countIncoming(): void {
+    const queuedBytes = this.transaction?.isBroken === false ? this.transaction.bytes : 0;
+    this.#incoming.add(this.#parser.heldBytes + queuedBytes - this.#incoming.bytes);
+  }
+
+  /** Pausing would not help, because only further input can release this memory. @throws RedisError */
+  #checkIncoming(): void {
+    this.#countIncoming();
+    const { bytes } = this.#incoming;
+    if (bytes <= sparedBytesMax || this.#incoming.isFairShare(bytes)) return;
+    throw new RedisError('TRYAGAIN the store is receiving too many large requests; reconnect and retry');
   }
 
   /** Handles the end of the client's input. Received requests still run, but none of them may block. */
@@ -166,6 +186,8 @@ export class Connection extends RedisSession {
     this.#isClosed = true;
     this.#held = [];
     this.#pendingReplies = [];
+    this.#pending.close();
+    this.#incoming.close();
     this.#blocked?.cancel();
     this.unsubscribe();
     this.#account.update();
@@ -230,7 +252,10 @@ export class Connection extends RedisSession {
   }
 
   #mayHandleMore(): boolean {
-    const hasMany = this.#pendingReplies.length >= pipelineMax || this.#pendingBytes >= pendingRequestBytesMax;
+    const { bytes } = this.#pending;
+    // A connection without pending requests always proceeds, because no reply would resume it.
+    const isLarge = bytes >= pendingRequestBytesMax || (bytes > 0 && !this.#pending.isFairShare(bytes));
+    const hasMany = this.#pendingReplies.length >= pipelineMax || isLarge;
     return !this.#runsExclusively && !this.#isOver && !hasMany && this.#socket.writableLength <= unreadBytesMax;
   }
 
@@ -467,7 +492,7 @@ export class Connection extends RedisSession {
       begin: null,
       call: null,
     };
-    this.#pendingBytes += pending.bytes;
+    this.#pending.add(pending.bytes);
     this.#pendingReplies.push(pending);
     return pending;
   }
@@ -488,15 +513,18 @@ export class Connection extends RedisSession {
     if (this.#isClosed) return;
     // As in Redis, the confirmations of subscriptions count as messages.
     pending.reply = pending.isMuted === true && !(reply instanceof Push || reply instanceof Several) ? noReply : reply;
-    const unreadBytes = this.#socket.writableLength + this.#pendingBytes;
+    const unreadBytes = this.#socket.writableLength + this.#pending.bytes;
     const isUnauthenticated = unreadBytes > unauthenticatedUnreadBytesMax && !this.caller.isAuthenticated;
-    if (unreadBytes > unreadRepliesMax || isUnauthenticated) {
+    // Reads that have started cannot be held back, and their replies pile up behind a late one.
+    const mustWait = pending !== this.#pendingReplies[0];
+    const isOverdrawn = mustWait && this.#pending.bytes > sparedPendingBytesMax && this.#pending.freeBytes < 0;
+    if (unreadBytes > unreadRepliesMax || isUnauthenticated || isOverdrawn) {
       this.#disconnect('disconnected a client that does not read its replies');
       return;
     }
     const bytes = estimateReplyBytes(pending.reply);
     pending.bytes += bytes;
-    this.#pendingBytes += bytes;
+    this.#pending.add(bytes);
     if (pending === this.#pendingReplies[0]) this.#flushSoon();
   }
 
@@ -514,7 +542,7 @@ export class Connection extends RedisSession {
     let sent = 0;
     for (const { protocol, bytes, reply } of this.#pendingReplies) {
       if (reply === undefined) break;
-      this.#pendingBytes -= bytes;
+      this.#pending.add(-bytes);
       this.#writer.protocol = protocol;
       this.#writer.write(reply);
       sent++;
@@ -526,6 +554,7 @@ export class Connection extends RedisSession {
       this.#socket.write(bytes);
     }
     this.#account.update();
+    this.#countIncoming();
     const next = this.#pendingReplies[0];
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;

@@ -1,3 +1,4 @@
+import type { MemoryAccount } from '../../base/memory_account.js';
 import type { Permissions } from '../../access/permissions.js';
 import type { Identity } from '../../model/identity.js';
 import type { Logger } from '../../base/logger.js';
@@ -55,7 +56,11 @@ export interface Frontend {
   readonly sinceMs: number;
   readonly admit: Admit;
   readonly streams: OpenStreams;
+  readonly memory: RedisMemory;
 }
+
+/** The accounts of requests that have arrived in part, and of commands until their replies are written. */
+export type RedisMemory = Readonly<Record<'incoming' | 'commands', MemoryAccount>>;
 
 export interface TransactionPart {
   readonly name: string;

@@ -58,6 +58,10 @@ export const unreadBytesMax = 32 * 1024 * 1024;
 export const countedOutputBytesMin = 16 * 1024;
 /** The data that one command retains from its reads, for its reply or to write it elsewhere. */
 export const commandMemoryBytesMax: number = 256 * 1024 * 1024;
+/** A shortage of memory does not fail a batch or a connection that holds less, because that frees little. */
+export const sparedBytesMax = 64 * 1024;
+/** The same for a connection's pending requests and replies. A full pipeline of values stays below it. */
+export const sparedPendingBytesMax: number = pendingRequestBytesMax + 2 * valueBytesMax;
 /** The commands that are batched into one write. */
 export const sharedCommandsMax = 128;
 /** The commands of a read-only batch that run concurrently. Each may hold a page of rows in memory. */

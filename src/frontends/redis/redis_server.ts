@@ -17,7 +17,7 @@ import { Connection } from './connection.js';
 import { evenSplitKeys } from './data/rows.js';
 import { SnapshotReads } from './data/snapshot_reads.js';
 import { Cursors } from './cursors.js';
-import type { Frontend } from './frontend.js';
+import type { Frontend, RedisMemory } from './frontend.js';
 import { GarbageCollector } from './garbage.js';
 import { IndexBuilds } from './index_builds.js';
 import { clientIdsPerStore, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
@@ -50,6 +50,7 @@ export interface RedisServerOptions {
   readonly clusterVersion: () => number;
   readonly admit: Admit;
   readonly streams: OpenStreams;
+  readonly memory: RedisMemory;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */
   readonly runtime: Runtime;
   /** Resolves when that time is known. Clients wait until then. */
@@ -167,6 +168,7 @@ export class RedisServer {
       client,
       runtime,
       clusterVersion,
+      memory: this.#options.memory.commands,
       discard: (elements) => garbage.add(elements),
       buildIndex: (key, database) => indexBuilds.add(key, database),
     });
@@ -222,6 +224,7 @@ export class RedisServer {
       sinceMs: runtime.wallMs(),
       admit,
       streams: this.#options.streams,
+      memory: this.#options.memory,
       cursors: new Cursors(),
       snapshots: new SnapshotReads(client),
       settings,

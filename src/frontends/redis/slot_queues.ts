@@ -1,3 +1,4 @@
+import { MemoryAccount } from '../../base/memory_account.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import { must } from '../../base/assert.js';
 import { within } from '../../base/runtime.js';
@@ -6,6 +7,7 @@ import type { CheckedWrite } from '../../client/core/transactions/retry_turns.js
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
 import type { RedisCommand } from './commands/command.js';
+import { commandMemoryLimit } from './data/memory_budget.js';
 import { keyRowIn, type RedisRow } from './data/rows.js';
 import { checkWritable } from './data/version_checks.js';
 import { commandMsMax, probesAfterFailureMs, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
@@ -298,7 +300,8 @@ export class SlotQueues {
       (transaction) => {
         // The client may have read the keys before the new tasks arrived.
         if (!isReadOnly && extend?.() === true) transaction.requireValidation();
-        return runBatch(transaction, tasks, this.#options, writesAhead);
+        const memory = new MemoryAccount({}, this.#options.memory);
+        return runBatch(transaction, tasks, { ...this.#options, memory }, writesAhead).finally(() => memory.close());
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
@@ -340,7 +343,8 @@ export function toErrorReply(error: unknown): RedisError {
     if (error.details['reason'] === readOnlyReason) return new RedisError(`READONLY ${error.message}`);
     if (error.details['reason'] === incompleteReason) return new RedisError(`LOADING ${error.message}`);
   }
-  if (error.details['limit'] === keyspaceRateLimit) return new RedisError(`TRYAGAIN ${error.message}`);
+  const { limit } = error.details;
+  if (limit === keyspaceRateLimit || limit === commandMemoryLimit) return new RedisError(`TRYAGAIN ${error.message}`);
   const kinds: Partial<Record<SkerryErrorCode, string>> = { UNDETERMINED: 'UNDETERMINED', INVALID_ARGUMENT: 'ERR' };
   return new RedisError(`${kinds[error.code] ?? 'CLUSTERDOWN'} ${error.message}`);
 }

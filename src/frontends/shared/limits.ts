@@ -10,17 +10,11 @@ export const cutOffChecksMax = 5;
 /** The consecutive checks without progress after which a reader counts as stalled. */
 export const stalledChecksMax = 2;
 
-/** The memory that the streams of all frontends of a store hold for their readers. */
-export interface StreamMemoryLimits {
-  /**
-   * Above this, stalled streams are ended and new ones wait. The largest stream is not counted, so that one
-   * slow reader of a large range or reply can finish.
-   */
-  readonly pressureBytes: number;
-  /** Above this, streams are ended immediately. It holds three of the largest Redis replies. */
-  readonly bytesMax: number;
-}
-export const streamMemoryLimits: StreamMemoryLimits = { pressureBytes: 64 * 1024 * 1024, bytesMax: 768 * 1024 * 1024 };
+/**
+ * Above this, or above half of the memory that the streams may have, stalled streams are ended and new ones
+ * wait. The largest stream is not counted, so that one slow reader of a large range or reply can finish.
+ */
+export const streamPressureBytes: number = 64 * 1024 * 1024;
 
 /** How long a new stream waits for memory. It exceeds the time after which stalled streams are ended. */
 export const admissionWaitMs = 4_000;

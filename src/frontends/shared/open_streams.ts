@@ -1,3 +1,4 @@
+import { MemoryAccount } from '../../base/memory_account.js';
 import { type Runtime, sleep, type TimerHandle } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError } from '../../client/errors.js';
@@ -34,7 +35,7 @@ interface StreamState {
 }
 
 /**
- * The open streams of all frontends of a store, and the single account of the memory that they hold.
+ * The open streams of all frontends of a store, and the memory that they hold.
  *
  * - Under memory pressure, new streams wait, and those whose readers have stalled are ended, the longest
  *   stalled first. Readers that make progress are spared, however slow they are.
@@ -44,11 +45,11 @@ interface StreamState {
  *   silence for the absence of changes.
  */
 export class OpenStreams {
-  /** The bytes that all streams hold. */
-  heldBytes = 0;
+  /** Tests change this limit. */
+  pressureBytes = limits.streamPressureBytes;
   readonly #runtime: Runtime;
   readonly #isReachable: (storeId: number) => boolean;
-  readonly #limits: limits.StreamMemoryLimits;
+  readonly #memory: MemoryAccount;
   /** In the order in which they were opened. */
   readonly #streams = new Set<StreamState>();
   /** Those that hold any bytes. Most streams are idle. */
@@ -57,10 +58,15 @@ export class OpenStreams {
   #timer: TimerHandle | null = null;
 
   /** `isReachable` says whether this store is the one with that id, or is connected to it. */
-  constructor(runtime: Runtime, isReachable: (storeId: number) => boolean, memory = limits.streamMemoryLimits) {
+  constructor(runtime: Runtime, isReachable: (storeId: number) => boolean, memory = new MemoryAccount()) {
     this.#runtime = runtime;
     this.#isReachable = isReachable;
-    this.#limits = memory;
+    this.#memory = memory;
+  }
+
+  /** The bytes that all streams hold. */
+  get heldBytes(): number {
+    return this.#memory.bytes;
   }
 
   open(owner: StreamOwner): StreamAccount {
@@ -83,29 +89,30 @@ export class OpenStreams {
   #count(stream: StreamState, bytes: number): void {
     if (!this.#streams.has(stream)) return;
     stream.bytes += bytes;
-    this.heldBytes += bytes;
+    this.#memory.add(bytes);
     if (stream.bytes > 0) this.#holders.add(stream);
     else this.#holders.delete(stream);
-    if (this.heldBytes <= this.#limits.bytesMax) return;
+    if (bytes <= 0 || this.#memory.freeBytes >= 0) return;
     const meanBytes = this.heldBytes / this.#holders.size;
     const large = [...this.#streams].filter((one) => one.bytes >= meanBytes).reverse();
-    this.#evict([...this.#findStalled(), ...large], () => this.heldBytes > this.#limits.bytesMax);
+    this.#evict([...this.#findStalled(), ...large], () => this.#memory.freeBytes < 0);
   }
 
   #remove(stream: StreamState): void {
     if (!this.#streams.delete(stream)) return;
     this.#holders.delete(stream);
-    this.heldBytes -= stream.bytes;
+    this.#memory.add(-stream.bytes);
     if (this.#streams.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
   }
 
   #isUnderPressure(): boolean {
-    let allowedBytes = this.#limits.pressureBytes;
+    const pressureBytes = Math.min(this.pressureBytes, (this.heldBytes + this.#memory.freeBytes) / 2);
+    let allowedBytes = pressureBytes;
     if (this.heldBytes <= allowedBytes) return false;
     for (const { bytes } of this.#holders) {
-      allowedBytes = Math.max(allowedBytes, this.#limits.pressureBytes + bytes);
+      allowedBytes = Math.max(allowedBytes, pressureBytes + bytes);
     }
     return this.heldBytes > allowedBytes;
   }

@@ -51,10 +51,12 @@ export interface RequestBounds {
 /** An atomic write has up to 131,072 mutations of 12 varints, and as many checks of 6. */
 export const gatewayRequestBounds: RequestBounds = { fieldsMax: 2 * 131_072 + 16, numbersMax: 20 * 131_072 };
 /**
- * The memory budget for the requests of open gRPC calls, and separately for their responses. It holds dozens
- * of the largest messages. Streamed messages are not counted.
+ * The memory for the requests of open gRPC calls, and separately for their responses, unless the server has
+ * its own accounts. It holds dozens of the largest messages. Streamed messages are not counted.
  */
-export const openRequestsBytesMax: number = 512 * 1024 * 1024;
+export const openRequestsBytesDefault: number = 512 * 1024 * 1024;
+/** A response up to this size is sent even without free memory, because its call already takes more. */
+export const smallResponseBytesMax = 1024;
 
 /** The gRPC server pings each client at this interval, so a live client is never silent for longer. */
 export const serverKeepaliveTimeMs = 1_000;
@@ -144,10 +146,10 @@ export const unauthenticatedKeepalive: KeepaliveSettings = {
 export const storeKeepalive: KeepaliveSettings = { ...clientKeepalive, silentIntervalsMax: 3 };
 
 /**
- * The memory budget for incomplete client frames across all connections. It holds at least two of the
- * largest.
+ * The memory for incomplete frames or messages across all connections, unless the server has its own account.
+ * It holds at least two of the largest.
  */
-export const unfinishedBytesMax: number = 256 * 1024 * 1024;
+export const unfinishedBytesDefault: number = 256 * 1024 * 1024;
 /** The connections to the metrics port, which only a few scrapers use. */
 export const metricsConnectionsMax = 256;
 /** The timeout for a TLS handshake, the request headers or a complete request on an HTTP port. */
@@ -209,6 +211,6 @@ assert(2 * hostKeepalive.intervalMs < silenceNoticedMs / 3, 'the silence timeout
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
 assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
-assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
-assert(grpcRequestBytesMax * 2 <= unfinishedBytesMax, 'the largest request fits beside a second one');
+assert(frameBytesMax * 2 <= unfinishedBytesDefault, 'the largest frame fits beside a second one');
+assert(grpcRequestBytesMax * 2 <= unfinishedBytesDefault, 'the largest request fits beside a second one');
 assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');

@@ -1,3 +1,5 @@
+import { memoryBytesRecommended } from '../../../store/memory/limits.js';
+import { createStoreMemory } from '../../../store/memory/store_memory.js';
 import { initialClusterVersion } from '../../model/cluster_version.js';
 import { silentLogger } from '../../base/logger.js';
 import { CachedEngine } from '../../storage/cached_engine.js';
@@ -78,6 +80,7 @@ export class StoreMachine extends Machine {
       ...parts,
       // The cache is small, so that evictions happen.
       engine: new CachedEngine(this.engine, cacheBytesMin),
+      memory: createStoreMemory(memoryBytesRecommended),
       raftLog,
       connector,
       members,

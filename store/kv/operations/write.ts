@@ -5,7 +5,7 @@ import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
 import type { RevisionBounds } from '../../clock/revision_bounds.js';
 import type { RestoredReplicas } from '../../history/restored_replicas.js';
-import { busyRetryAfterMs, engineBacklogBytesMax, writeBytesMax } from '../../limits.js';
+import { busyRetryAfterMs, writeBytesMax } from '../../limits.js';
 import { mirrorError } from '../../mirror/shard_mirror.js';
 import type { Replicas } from '../../replicas/replicas.js';
 import { addsData } from '../../shard/adds_data.js';
@@ -18,7 +18,7 @@ import type { KvWrites } from '../kv_writes.js';
 import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
-export interface WriteParts extends Pick<StoreParts, 'clusterVersion'> {
+export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'> {
   readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -72,8 +72,12 @@ function checkRestore(
   return lack === null ? serverIsBusy('restore', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
 }
 
-function checkSpace({ replicas, isDiskFull }: WriteParts, shardId: number, write: ShardWrite): TypedError | null {
-  if (replicas.engine.writeBacklogBytes > engineBacklogBytesMax) {
+function checkSpace(
+  { replicas, memory, isDiskFull }: WriteParts,
+  shardId: number,
+  write: ShardWrite,
+): TypedError | null {
+  if (replicas.engine.writeBacklogBytes > memory.operations.bytesMax) {
     return serverIsBusy('engine_write_backlog', busyRetryAfterMs);
   }
   const isFull = isDiskFull() || replicas.group(shardId)?.needsFullDisk() === true;

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { streamMemoryLimits } from '../../../src/frontends/shared/limits.js';
+import { requestAccountLimits } from '../../../store/memory/limits.js';
 import { Cast, hangMs } from '../cast.js';
 import { type EntryPoint, type EntryPointName, entryPoints } from '../entry_points.js';
 import type { Venue } from '../stage.js';
@@ -13,7 +13,7 @@ const residentMiB = (pid: number): number =>
   Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024;
 
 export async function checkUnreadStreams(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
-  const growthMiBMax = streamMemoryLimits.bytesMax / mebibyte;
+  const growthMiBMax = requestAccountLimits.streams.bytesMax / mebibyte;
   const value = 'x'.repeat(60_000);
   // 23 MiB in four shards, or less for the models whose keyspaces are replicated.
   const writes = { native: 40, redis: 14, deno: 14 };

@@ -1,6 +1,7 @@
 import { serialize, deserialize } from 'node:v8';
 import { type Kv, makeRemoteService } from '@deno/kv';
 import type { Test } from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
@@ -26,6 +27,7 @@ export async function denoKvFor(t: Test, options: Partial<DenoKvServerOptions> =
     tls: null,
     cluster: { ...connection, keyspace: 'deno' },
     admit: () => unrestricted,
+    incoming: new MemoryAccount(),
     streams: new OpenStreams(connection.runtime ?? nodeRuntime(), () => true),
     runtime: connection.runtime ?? nodeRuntime(),
     logger: silentLogger,

@@ -103,14 +103,14 @@ t.test('large changes are divided below the default message limit of a gRPC clie
 });
 
 t.test('under memory pressure, a reader that advances within one response is kept until it stalls', async (t) => {
-  const memory = { pressureBytes: 1, bytesMax: Infinity };
   // The test runs the checks, because on a slow machine a timer could fire twice between two reads.
   let checkStreams = (): void => undefined;
   const every: Runtime['every'] = (_ms, check) => {
     checkStreams = check;
     return { cancel: () => undefined };
   };
-  const streams = new OpenStreams({ ...nodeRuntime(), every }, () => true, memory);
+  const streams = new OpenStreams({ ...nodeRuntime(), every }, () => true);
+  streams.pressureBytes = 1;
   const session = connect(`http://${(await gatewayFor(t, cluster, { streams })).address}`);
   t.teardown(() => session.destroy());
   await kv.typed(codecs.bytes).set('large', Buffer.alloc(3_000_000));
@@ -325,13 +325,13 @@ t.test('a transaction is charged for every write that it keeps', async (t) => {
 });
 
 t.test('under memory pressure, a large transaction is ended if its caller is silent, despite heartbeats', async (t) => {
-  const memory = { pressureBytes: Infinity, bytesMax: Infinity };
   let checkStreams = (): void => undefined;
   const every: Runtime['every'] = (_ms, check) => {
     checkStreams = check;
     return { cancel: () => undefined };
   };
-  const streams = new OpenStreams({ ...nodeRuntime(), every }, () => true, memory);
+  const streams = new OpenStreams({ ...nodeRuntime(), every }, () => true);
+  streams.pressureBytes = Infinity;
   const caller = new Caller(t, (await gatewayFor(t, cluster, { streams })).address);
   const [silent, active] = [caller.transaction({ heartbeatMs: 100, timeoutMs: 600_000 }), caller.transaction()];
   const flush = { $case: 'flush', value: true } as const;
@@ -352,7 +352,7 @@ t.test('under memory pressure, a large transaction is ended if its caller is sil
   for (let check = 0; check <= stalledChecksMax; check++) await advance();
   t.equal(streams.heldBytes, heldBytes, 'without pressure, a caller can take its time');
 
-  memory.pressureBytes = 1;
+  streams.pressureBytes = 1;
   t.equal((await silent.next())?.heartbeat, true);
   await advance();
   const isEnded = t.ok(streams.heldBytes < heldBytes);

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
@@ -38,6 +39,7 @@ const admitWithToken: Frontend['admit'] = ({ tokenHash }) =>
 function heldConnection(
   wire: Partial<ClientSocket>,
   admit: Frontend['admit'] = () => unrestricted,
+  memory: Frontend['memory'] = { incoming: new MemoryAccount(), commands: new MemoryAccount() },
 ): { readonly connection: Connection; readonly tasks: Task[] } {
   const tasks: Task[] = [];
   const frontend = {
@@ -46,6 +48,7 @@ function heldConnection(
     commands,
     admit,
     streams: new OpenStreams(nodeRuntime(), () => true),
+    memory,
     redirects: false,
     // Otherwise the order of the pipeline would hold back requests before the limits under test do.
     ordersPipelines: false,
@@ -102,6 +105,48 @@ t.test('disconnects a client with too many bytes of unread replies', async (t) =
   for (; !seen.isCutOff && answered < others.length; answered++) others[answered]?.settle(value);
   t.equal(answered, unreadRepliesMax / value.length + 1);
   tasks[0]?.settle(value);
+});
+
+const setRequest = (valueBytes: number): Buffer =>
+  Buffer.from(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${valueBytes}\r\n${'v'.repeat(valueBytes)}\r\n`);
+
+t.test('pipelines share the memory of the store, and each connection can still run one command', async (t) => {
+  const memory = { incoming: new MemoryAccount(), commands: new MemoryAccount({ bytesMax: 1_000_000 }) };
+  const pipelines = [0, 1, 2, 3].map(() => heldConnection({}, undefined, memory));
+  for (const { connection } of pipelines) for (let at = 0; at < 20; at++) connection.receive(setRequest(100_000));
+  t.strictSame(
+    pipelines.map(({ tasks }) => tasks.length),
+    [5, 3, 1, 1],
+  );
+  for (const { connection } of pipelines) connection.kill();
+  t.strictSame([memory.commands.bytes, memory.incoming.bytes], [0, 0]);
+});
+
+t.test('disconnects a client whose waiting replies overdraw the memory of the store', async (t) => {
+  const memory = { incoming: new MemoryAccount(), commands: new MemoryAccount({ bytesMax: 60 * 2 ** 20 }) };
+  const { connection, tasks } = heldConnection({}, undefined, memory);
+  connection.receive(Buffer.from('GET k\r\n'.repeat(100)));
+  const value = Buffer.alloc(8 * 2 ** 20);
+  let answered = 0;
+  while (!connection.isClosed && answered < 99) tasks[++answered]?.settle(value);
+  t.strictSame([answered, memory.commands.bytes], [9, 0]);
+});
+
+t.test('incomplete requests and open transactions share the memory of the store', async (t) => {
+  const memory = { incoming: new MemoryAccount({ bytesMax: 1_000_000 }), commands: new MemoryAccount() };
+  const open = (input: Buffer) => {
+    const written: string[] = [];
+    const { connection } = heldConnection({ write: (bytes) => written.push(String(bytes)) > 0 }, undefined, memory);
+    connection.receive(input);
+    return { connection, written };
+  };
+  const multi = open(Buffer.concat([Buffer.from('MULTI\r\n'), setRequest(400_000)]));
+  const [large, small] = [open(setRequest(400_000).subarray(0, -9)), open(setRequest(1_000).subarray(0, -9))];
+  t.match(large.written.join(''), /^-TRYAGAIN /);
+  t.strictSame(small.written, []);
+  large.connection.onClose();
+  multi.connection.receive(Buffer.from('DISCARD\r\n'));
+  t.ok(memory.incoming.bytes < 2_000);
 });
 
 t.test('rejects large requests from an unauthenticated client', (t) => {

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { must } from '../../../src/base/assert.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { KeyEntry, RawTransaction } from '../../../src/client/index.js';
@@ -126,7 +127,10 @@ t.test('limits the memory of KEYS', async (t) => {
     },
   };
   const snapshots = { read: (_database: number, read: (rows: unknown) => unknown) => read(client) };
-  const session = { frontend: { snapshots }, database: 0 } as unknown as RedisSession;
+  const session = {
+    frontend: { snapshots, memory: { commands: new MemoryAccount() } },
+    database: 0,
+  } as unknown as RedisSession;
   const run = async (): Promise<unknown> => must(keyspaceCommands['KEYS'], 'KEYS').run(session, [Buffer.from('*')]);
   await assertRejects(t, run(), { name: 'RedisError', message: /read in parts with SCAN/ });
 });

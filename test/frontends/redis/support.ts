@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { Test } from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { unrestricted } from '../../../src/access/authenticator.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { silentLogger } from '../../../src/base/logger.js';
@@ -39,6 +40,7 @@ export function serveRedis(
     cluster: { ...connection, keyspace: 'redis', ownStore },
     admit: () => unrestricted,
     streams: new OpenStreams(connection.runtime ?? nodeRuntime(), () => true),
+    memory: { incoming: new MemoryAccount(), commands: new MemoryAccount() },
     storeId,
     advertiseAddress: '127.0.0.1:0',
     redirects: false,

@@ -1,11 +1,17 @@
 import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { cutOffChecksMax, stalledChecksMax, streamCheckMs } from '../../../src/frontends/shared/limits.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
-function setUp() {
+function setUp(store: MemoryAccount | null = null) {
   const clock = new VirtualClock();
-  const streams = new OpenStreams(new VirtualRuntime(clock, 1), () => true, { pressureBytes: 100, bytesMax: 1_000 });
+  const streams = new OpenStreams(
+    new VirtualRuntime(clock, 1),
+    () => true,
+    new MemoryAccount({ bytesMax: 1_000 }, store),
+  );
+  streams.pressureBytes = 100;
   const ended: string[] = [];
   const open = (name: string, bytes: number, blockedAt: () => number | null, reachesShards = () => true) => {
     const source = { reachesShards };
@@ -62,6 +68,21 @@ t.test('at the hard limit, the newest large stream ends immediately', async (t) 
   t.strictSame(ended, ['new: memory']);
   evicted.count(-450);
   t.equal(streams.heldBytes, 551, 'an ended stream no longer changes the account');
+});
+
+t.test('streams yield to the other accounts of the store', async (t) => {
+  const store = new MemoryAccount({ bytesMax: 1_000 });
+  const { ended, open, check } = setUp(store);
+  open('first', 40, stalled);
+  open('second', 40, stalled);
+  await check(stalledChecksMax + 1);
+  t.strictSame(ended, []);
+  store.add(900);
+  open('third', 15, () => null);
+  await check(1);
+  t.strictSame(ended, ['first: memory'], 'the pressure begins at half of what they may have');
+  open('large', 90, () => null);
+  t.strictSame(ended, ['first: memory', 'second: memory', 'large: memory']);
 });
 
 t.test('a stream ends only if its store stays cut off', async (t) => {

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { frameBytesMax } from '../../../src/base/limits.js';
 import {
   decodePreamble,
@@ -10,7 +11,6 @@ import {
   frameHeaderBytes,
   preambleBytes,
   recognize,
-  UnfinishedBytes,
   type FrameKind,
   type FrameHandler,
   type StreamKind,
@@ -105,7 +105,7 @@ t.test('an oversized frame is rejected as soon as its header arrives', async (t)
 });
 
 t.test('incomplete frames use bounded memory, and small frames still pass', async (t) => {
-  const unfinished = new UnfinishedBytes(1_000);
+  const unfinished = new MemoryAccount({ bytesMax: 1_000 });
   const taken: Buffer[] = [];
   const handler: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void taken.push(payload) };
   const parsers = [0, 1, 2].map(() => new FrameParser(handler, frameBytesMax, unfinished));

@@ -9,7 +9,7 @@ import {
 import type { AddressInfo } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { UnfinishedBytes } from '../../../src/net/transport/frames/frame_format.js';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { boundCalls } from '../../../src/net/transport/port/http2_sessions.js';
 
 const bytesMax = 1_000;
@@ -23,7 +23,7 @@ function message(length: number, sent = length): Buffer {
 
 t.test('incomplete gRPC messages use bounded memory', async (t) => {
   const server = createServer();
-  const unfinished = new UnfinishedBytes(bytesMax);
+  const unfinished = new MemoryAccount({ bytesMax });
   server.on('session', (session) => {
     boundCalls(session, unfinished);
     // The server responds to each chunk that was not rejected.

@@ -3,17 +3,21 @@ import { connect } from 'node:http2';
 import { promisify } from 'node:util';
 import { Client, credentials, Server, ServerCredentials, type ServiceDefinition, status } from '@grpc/grpc-js';
 import t from 'tap';
+import { smallResponseBytesMax } from '../../../src/net/transport/limits.js';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { limitOpenCalls, limitRequests } from '../../../src/net/transport/port/request_bounds.js';
 
 const path = '/test/Ask';
-const answer = Buffer.alloc(2_000);
+let answer = Buffer.alloc(2_000);
 
 t.test('new calls fail before unread responses can exhaust memory', async (t) => {
   const same = (bytes: Buffer): Buffer => bytes;
   const codecs = { requestSerialize: same, requestDeserialize: () => ({}), responseDeserialize: same };
   const method = { path, requestStream: false, responseStream: false, responseSerialize: () => answer, ...codecs };
   const definition: ServiceDefinition = limitRequests({ ask: method });
-  const server = new Server({ interceptors: [limitOpenCalls(1_000)] });
+  const server = new Server({
+    interceptors: [limitOpenCalls(new MemoryAccount(), new MemoryAccount({ bytesMax: 1_000 }))],
+  });
   server.addService(definition, {
     ask: (_call: unknown, reply: (error: null, value: object) => void) => reply(null, {}),
   });
@@ -35,6 +39,10 @@ t.test('new calls fail before unread responses can exhaust memory', async (t) =>
   call.end(Buffer.alloc(5));
   await once(call, 'response');
   t.equal(await ask(), status.UNKNOWN);
+  const large = answer;
+  answer = Buffer.alloc(smallResponseBytesMax);
+  t.equal(await ask(), status.OK, 'a small response is still sent');
+  answer = large;
   idle.destroy();
   let last: status = status.UNKNOWN;
   while (last === status.UNKNOWN) last = await ask();

@@ -1,10 +1,11 @@
 import t from 'tap';
+import { memoryBytesRecommended } from '../../../store/memory/limits.js';
+import { createStoreMemory } from '../../../store/memory/store_memory.js';
 import { StoreAdmission, Load } from '../../../store/kv/store_admission.js';
 import {
   opOverheadBytes,
   shardBytesMax,
   shardOpsMax,
-  storeBytesMax,
   storeOpsMax,
   streamBytesMax,
   streamOpsMax,
@@ -20,9 +21,9 @@ t.test('each limit rejects operations under its own name, and released capacity 
     ['shard_in_flight', 10, shardOpsMax],
     ['shard_in_flight', halfOf(shardBytesMax), 2],
     ['store_in_flight', 10, storeOpsMax],
-    ['store_in_flight', halfOf(storeBytesMax), 2],
+    ['store_in_flight', halfOf(createStoreMemory(memoryBytesRecommended).operations.bytesMax), 2],
   ] as const) {
-    const admission = new StoreAdmission();
+    const admission = new StoreAdmission(createStoreMemory(memoryBytesRecommended));
     const stream = limit === 'stream_in_flight' ? new Load() : null;
     const shardOf = (n: number): number => (limit === 'shard_in_flight' ? 1 : n);
     let taken = 0;
@@ -35,7 +36,7 @@ t.test('each limit rejects operations under its own name, and released capacity 
 });
 
 t.test('a shard or stream at its limit does not block others', async (t) => {
-  const admission = new StoreAdmission();
+  const admission = new StoreAdmission(createStoreMemory(memoryBytesRecommended));
   const stream = new Load();
   for (let i = 0; i < 2; i++) t.equal(admission.admit(null, 1, halfOf(shardBytesMax)), null);
   t.equal(admission.admit(stream, 1, 10), 'shard_in_flight');
@@ -46,9 +47,9 @@ t.test('a shard or stream at its limit does not block others', async (t) => {
 });
 
 t.test('a rejected operation uses no capacity', async (t) => {
-  const admission = new StoreAdmission();
+  const admission = new StoreAdmission(createStoreMemory(memoryBytesRecommended));
   const stream = new Load();
   t.equal(admission.admit(stream, 1, shardBytesMax), null, 'an idle shard always admits one operation');
   t.equal(admission.admit(stream, 1, 10), 'shard_in_flight');
-  t.strictSame([stream.ops, admission.store.ops], [1, 1]);
+  t.strictSame([stream.count, admission.store.count], [1, 1]);
 });

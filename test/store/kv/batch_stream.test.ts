@@ -44,7 +44,7 @@ class Harness {
         return storeId === 0 || storeId === 1 ? null : storeNotMatch(storeId, 1);
       },
       execute: (op, caller) => {
-        caller.load?.add(1);
+        caller.load?.take(1);
         this.pending.push({ op, caller });
       },
       flush: () => {
@@ -76,7 +76,7 @@ class Harness {
 
   answer(count: number, body = encodeExistsResult(true), kind: ResultKind = ResultKind.exists): void {
     for (const { op, caller } of this.pending.splice(0, count)) {
-      caller.load?.remove(1);
+      caller.load?.release(1);
       caller.respond(op, kind, body);
     }
   }

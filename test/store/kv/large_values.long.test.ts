@@ -1,4 +1,5 @@
 import t from 'tap';
+import { responseSizes } from '../../../store/memory/limits.js';
 import { anonymous } from '../../../src/model/identity.js';
 import { commandOpsMax, keyBytesMax, valueBytesMax } from '../../../src/base/limits.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
@@ -15,7 +16,7 @@ import { hostLimits } from '../../../src/consensus/host/limits.js';
 import { Load } from '../../../store/kv/store_admission.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 import { rowHeaderBytesMax } from '../../../src/net/wire/row_codec.js';
-import { responseBytesMax, fetchBytesMax } from '../../../store/limits.js';
+import { fetchBytesMax } from '../../../store/limits.js';
 import { set, swap, write } from '../support/machine_driver.js';
 import type { Caller } from '../../../store/kv/kv_call.js';
 import { StoreWorld } from '../support/store_world.js';
@@ -77,7 +78,7 @@ t.test('the unread responses of a slow client are bounded, and other clients are
   for (let i = 0; i < count; i++) slow.ask(OpKind.get, 'large');
   await world.clock.advance(1_000);
   const served = slow.answers.length;
-  t.ok(served > 0 && served * valueBytesMax < responseBytesMax, `${served} of ${count} got a response`);
+  t.ok(served > 0 && served * valueBytesMax < responseSizes.bytesMax, `${served} of ${count} got a response`);
 
   const other = new SlowClient(kv);
   other.ask(OpKind.get, 'small');
@@ -112,7 +113,7 @@ t.test('the values returned by failed compareAndSwaps count against the response
   }
   await world.clock.advance(1_000);
   const answered = client.answers.length;
-  t.ok(answered > 0 && answered * valueBytesMax < responseBytesMax, `${answered} of ${count} got a response`);
+  t.ok(answered > 0 && answered * valueBytesMax < responseSizes.bytesMax, `${answered} of ${count} got a response`);
   for (let i = 0; i < count; i++) {
     client.take();
     await world.clock.advance(10);
@@ -140,7 +141,7 @@ t.test('the keys returned by a transaction status query count against the respon
   await world.clock.advance(1_000);
   const answered = client.answers.length;
   t.ok(
-    answered > 0 && answered * keys.length * keyBytesMax < responseBytesMax,
+    answered > 0 && answered * keys.length * keyBytesMax < responseSizes.bytesMax,
     `${answered} of ${count} got a response`,
   );
   for (let i = 0; i < count; i++) {

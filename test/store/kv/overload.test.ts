@@ -1,4 +1,5 @@
 import t from 'tap';
+import { requestAccountLimits } from '../../../store/memory/limits.js';
 import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
 import type { ServerIsBusy } from '../../../src/gen/skerry/v1/error.js';
@@ -16,7 +17,6 @@ import type { KvService } from '../../../store/kv/kv_service.js';
 import {
   busyRetryAfterMs,
   busyRetryAfterMsMax,
-  engineBacklogBytesMax,
   shardOpsMax,
   storeOpsMax,
   streamOpsMax,
@@ -100,7 +100,7 @@ t.test('rejects a client above its in-flight limit with a retry delay, and accep
     [1, 2, 3].map(() => ['stream_in_flight', busyRetryAfterMs]),
   );
   t.equal(parts.kv.counters.busy, 3);
-  t.equal(parts.kv.admission.store.ops, 0, 'nothing is left in flight');
+  t.equal(parts.kv.admission.store.count, 0, 'nothing is left in flight');
   t.equal((await flood(parts, 5, 5)).served, 5);
   await parts.world.close();
 });
@@ -136,7 +136,7 @@ t.test('rejects writes while the engine is behind, and accepts them when it has 
   const { world, kv } = await oneShard();
   const leader = await world.leaderOf(1);
   const { engine } = world.store(leader).store.replicas;
-  let backlog = engineBacklogBytesMax + 1;
+  let backlog = requestAccountLimits.operations.bytesMax + 1;
   Object.defineProperty(engine, 'writeBacklogBytes', { configurable: true, get: () => backlog });
   const refused = await world.write(leader, [set('a', '1')]);
   assertMatch(t, refused, { error: /^serverIsBusy / });
@@ -210,7 +210,7 @@ t.test('a timed-out write counts as in flight until its outcome is known', async
   world.network.setDefaultPolicy({ ...healthyLink, delayMinMs: 100, delayMaxMs: 100 });
   const result = await world.write(await world.leaderOf(1), [set('a', '1')], {}, { timeoutMs: 20 });
   assertMatch(t, result, { error: /^undetermined/ });
-  t.equal(kv.admission.store.ops, 0);
+  t.equal(kv.admission.store.count, 0);
   t.equal(kv.admission.writes.ops, 1);
   await world.clock.until(() => kv.admission.writes.ops === 0, 'the outcome is there');
   await world.close();

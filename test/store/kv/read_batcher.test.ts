@@ -1,4 +1,6 @@
 import t from 'tap';
+import { memoryBytesRecommended } from '../../../store/memory/limits.js';
+import { createStoreMemory } from '../../../store/memory/store_memory.js';
 import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
@@ -29,7 +31,7 @@ t.test('reads that are fetched together complete together', async (t) => {
   );
   const counters = { ...noKvCounts };
   const context = {
-    admission: new StoreAdmission(),
+    admission: new StoreAdmission(createStoreMemory(memoryBytesRecommended)),
     deadlines,
     counters,
     meter: new RequestMeter(runtime, silentLogger, 0),

@@ -39,7 +39,7 @@ t.test('the leader serves cached values synchronously', async (t) => {
   t.equal(answerNow(world, 1, OpKind.batchGet, encodeKeyList([keyA])), ResultKind.rows);
   t.equal(answerNow(world, 1, OpKind.get, Buffer.from('b')), null, 'a value that is not in memory takes longer');
   t.equal(answerNow(world, 2, OpKind.get, keyA, Consistency.FOLLOWER), null, 'a follower asks its leader');
-  t.equal(world.store(1).store.kv.admission.store.ops, 1, 'only waiting reads count as in flight');
+  t.equal(world.store(1).store.kv.admission.store.count, 1, 'only waiting reads count as in flight');
   await world.close();
 });
 

@@ -11,6 +11,7 @@ const gibibyte = 2 ** 30;
 const machine: MachineResources = {
   cores: 16,
   memoryBytes: 64 * gibibyte,
+  isConfined: false,
   findDisk: () => ({ device: 1, totalBytes: 1_200 }),
 };
 
@@ -36,21 +37,30 @@ t.test('each store gets a directory and the next port of every listener', async 
 });
 
 t.test('auto is limited by the cores and by the memory', async (t) => {
-  const counts = [{}, { memoryBytes: 5 * gibibyte }, { cores: 0.5 }].map((one) => plan({ processes: 'auto' }, one));
+  const counts = [{}, { memoryBytes: 7 * gibibyte }, { cores: 0.5 }].map((one) => plan({ processes: 'auto' }, one));
   t.strictSame(
     counts.map(({ length }) => length),
     [8, 3, 1],
   );
+  t.equal(plan({ processes: 'auto', memoryBytes: 4 * gibibyte }).length, 2);
 });
 
-t.test('configured caches are divided, and defaults shrink only if memory is short', async (t) => {
+t.test('the memory and configured caches are divided', async (t) => {
   const engine = { cacheBytes: 2 * gibibyte, valueCacheBytes: 0 };
-  const settings = plan({ processes: 4, engine }, {}, ['engine.cache_bytes', 'engine.value_cache_bytes'])[0]?.settings;
-  assertMatch(t, settings, { 'engine.cache_bytes': 512 * mebibyte, 'raft.cache_bytes': 128 * mebibyte });
+  const settings = plan({ processes: 4, engine })[0]?.settings;
+  assertMatch(t, settings, { 'engine.cache_bytes': 512 * mebibyte });
+  t.equal(settings?.['raft.cache_bytes'], undefined, 'each store derives the other caches');
   t.equal(settings?.['engine.value_cache_bytes'], undefined, 'a disabled cache stays disabled');
-  assertMatch(t, plan({ processes: 4 }, { memoryBytes: 3 * gibibyte })[0]?.settings, {
-    'raft.cache_bytes': 64 * mebibyte,
-  });
+  const budgets = [
+    plan({ processes: 4 }),
+    plan({ processes: 4 }, { isConfined: true }),
+    plan({ processes: 4 }, { memoryBytes: 4 * gibibyte }),
+    plan({ processes: 4, memoryBytes: 32 * gibibyte }),
+  ];
+  t.strictSame(
+    budgets.map(([first]) => Number(first?.settings['memory_bytes']) / gibibyte),
+    [4, 16, 1, 8],
+  );
 });
 
 t.test('stores share the disk that they are on', async (t) => {

@@ -1,3 +1,5 @@
+import { memoryBytesRecommended } from '../../../store/memory/limits.js';
+import { createStoreMemory } from '../../../store/memory/store_memory.js';
 import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
 import { hashSplitKeys, partitioningRange } from '../../../src/model/encoded_key.js';
@@ -210,6 +212,7 @@ class ScriptedStoreMachine extends Machine {
       storeId,
       incarnation,
       engine: new CachedEngine(engine, cacheBytesMin),
+      memory: createStoreMemory(memoryBytesRecommended),
       raftLog,
       lineage,
       transport,

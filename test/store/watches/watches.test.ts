@@ -2,7 +2,7 @@ import t, { type Test } from 'tap';
 import { encodeKey } from '../../../src/model/encoded_key.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Mutation, ScanOp } from '../../../src/net/wire/kv_codec.js';
-import { responseBytesMax, watchedBytesMax } from '../../../store/limits.js';
+import { watchedBytesMax } from '../../../store/limits.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 import { only, WatchingClient } from '../support/watching_client.js';
@@ -126,7 +126,7 @@ t.test('a store limits the number of watches and the total size of pending chang
   const { world, client } = await setUp(t);
   const { watches } = world.store(1).store.kv;
   watches.limits.watches = 2;
-  watches.limits.bytes = 3_000;
+  world.store(1).store.memory.watches.bytesMax = 3_000;
   for (const id of [1, 2, 3]) client.watch(id, {}, 0);
   await world.clock.advance(50);
   t.strictSame(
@@ -162,7 +162,7 @@ t.test('a blocked connection gets no events until it drains', async (t) => {
   client.writable = false;
   const value = 'x'.repeat(7 * 1024 * 1024);
   for (let i = 0; i < 8; i++) await world.write(1, [set(`k${i % 2}`, `${i}${value}`)]);
-  const { responseBytes } = world.store(1).store.kv.admission.store;
+  const { bytes: responseBytes, bytesMax: responseBytesMax } = world.store(1).store.memory.responses;
   t.ok(responseBytes < responseBytesMax / 2 + 2 * value.length, 'it counts against the response budget');
   client.take(1);
   client.writable = true;

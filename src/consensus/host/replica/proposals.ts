@@ -1,3 +1,4 @@
+import { MemoryAccount } from '../../../base/memory_account.js';
 import { assert } from '../../../base/assert.js';
 import { appendCompact } from '../../../base/short_list.js';
 import { createCommand, encodeEntryPayload, plainStamp, type Command } from '../../../net/wire/entry_codec.js';
@@ -5,7 +6,7 @@ import type { ConfChange } from '../../../raft/confchange/conf_change.js';
 import type { RawNode } from '../../../raft/raw_node.js';
 import type { ProposeResult } from '../../../raft/ready.js';
 import { EntryType, type LogEntry } from '../../../raft/message.js';
-import { Budget, type HostContext } from '../host_context.js';
+import type { HostContext } from '../host_context.js';
 import type { DropReason, ProposalOutcome, StateMachineHooks } from '../host.js';
 import type { Stopwatch } from '../turn/stopwatch.js';
 import { type PendingEntry, type ProposalDone, ProposalWaiters } from './proposal_waiters.js';
@@ -38,7 +39,7 @@ export class Proposals<Result> {
   #queuedWeight = 0;
   #changes: { readonly change: ConfChange; readonly done: ProposalDone<Result> }[] = [];
   /** Counts the pending commands, both queued and proposed. */
-  readonly #accepted: Budget;
+  readonly #accepted: MemoryAccount;
 
   constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachineHooks, 'stamp'>, readWait: Stopwatch) {
     this.#readWait = readWait;
@@ -46,7 +47,7 @@ export class Proposals<Result> {
     this.#host = host;
     this.#core = core;
     const { groupProposals, groupProposalBytes } = host.options.limits;
-    this.#accepted = new Budget(groupProposals, groupProposalBytes);
+    this.#accepted = new MemoryAccount({ countMax: groupProposals, bytesMax: groupProposalBytes });
   }
 
   /** The number of commands and membership changes whose outcome is not yet known. */
@@ -300,8 +301,8 @@ export class Proposals<Result> {
   }
 
   #release(count: number, bytes: number): void {
-    this.#accepted.release(count, bytes);
-    this.#host.budget.release(count, bytes);
+    this.#accepted.release(bytes, count);
+    this.#host.budget.release(bytes, count);
   }
 }
 

@@ -1,3 +1,4 @@
+import { MemoryAccount } from '../../../base/memory_account.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import { readKeyType } from '../data/keys.js';
 import { allDatabaseRows, areaStart, databaseOfRow, databaseRows, keyOfRow, slotOfRow, slots } from '../data/rows.js';
@@ -78,9 +79,14 @@ async function scan(view: DatabaseView, args: Request): Promise<Reply> {
 async function listKeys(view: DatabaseView, args: Request): Promise<Reply> {
   const wanted = { pattern: new Pattern(argument(args, 0)), type: null };
   const found: Buffer[] = [];
-  const memory = new MemoryBudget();
-  for await (const { key } of keysFrom(view, databaseRows(view.database).start, wanted, Infinity)) {
-    if (key !== null) found.push(memory.add(key));
+  const account = new MemoryAccount({}, view.frontend.memory.commands);
+  const memory = new MemoryBudget(account);
+  try {
+    for await (const { key } of keysFrom(view, databaseRows(view.database).start, wanted, Infinity)) {
+      if (key !== null) found.push(memory.add(key));
+    }
+  } finally {
+    account.close();
   }
   return found;
 }

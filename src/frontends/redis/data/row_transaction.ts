@@ -1,3 +1,4 @@
+import type { MemoryAccount } from '../../../base/memory_account.js';
 import { initialClusterVersion, redisLayoutVersion } from '../../../model/cluster_version.js';
 import { endOfPrefix, toMapKey } from '../../../model/encoded_key.js';
 import { keyBytesMax } from '../../../base/limits.js';
@@ -42,6 +43,8 @@ export interface RowTransactionOptions {
   readonly buildIndex?: ((key: Buffer, database: number) => void) | undefined;
   /** The active cluster version. Default: the version of a cluster that has never been raised. */
   readonly clusterVersion?: number | undefined;
+  /** Counts what the commands retain from their reads. */
+  readonly memory?: MemoryAccount | undefined;
   /**
    * Set for a command whose transaction was too large. The elements of new collections are then written
    * through this client, ahead of the commit.
@@ -74,7 +77,7 @@ const unvalidated = { validate: false } as const;
  */
 export class RowTransaction {
   /** Tracks the memory of the elements that the current command retains. */
-  memory = new MemoryBudget();
+  memory: MemoryBudget;
   /** The active cluster version. It never falls, but another store may already know a later one. */
   readonly clusterVersion: number;
   /** When the batch last resumed after Keys.pace(), on the monotonic clock. */
@@ -88,6 +91,7 @@ export class RowTransaction {
   /** The value of the last pop that has read ahead, followed by the values of the next pops. */
   valuesAhead: readonly Buffer[] = [];
   readonly #transaction: RawTransaction;
+  readonly #batchMemory: MemoryAccount | undefined;
   readonly #discard: RowTransactionOptions['discard'];
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
@@ -120,6 +124,8 @@ export class RowTransaction {
     this.#buildIndex = buildIndex;
     this.clusterVersion = clusterVersion ?? initialClusterVersion.active;
     this.#transaction = transaction;
+    this.#batchMemory = options.memory;
+    this.memory = new MemoryBudget(options.memory);
     this.#discard = discard;
     this.#writeAhead = writeAheadClient === undefined ? null : new WriteAhead(writeAheadClient, transaction);
   }
@@ -138,7 +144,7 @@ export class RowTransaction {
   begin(laterCommands: readonly BatchedCommand[] = []): void {
     this.laterCommands = laterCommands;
     this.#commands++;
-    this.memory = new MemoryBudget();
+    this.memory = new MemoryBudget(this.#batchMemory);
     this.releaseSavepoints();
   }
 

@@ -55,6 +55,11 @@ export class RequestParser {
     this.#authorizeLarge = authorizeLarge;
   }
 
+  /** The memory of the request that has arrived in part. */
+  get heldBytes(): number {
+    return (this.#missing > 0 ? this.#openBytes : 0) + this.#bytes.length - this.#at + this.#waitingBytes;
+  }
+
   /**
    * Consumes a chunk and yields the requests that it completes.
    * @throws RedisError at a malformed request, after yielding the earlier ones. The parser is then unusable.

@@ -8,6 +8,8 @@
  * Frames have no checksum of their own. TCP, snapshot chunks and Raft log batches each have one.
  */
 
+import type { MemoryAccount } from '../../../base/memory_account.js';
+
 /** Distinguishes frames from HTTP/2, which shares the port and starts with 'PRI'. */
 const magic: Buffer = Buffer.from('SKERRY', 'latin1');
 export const preambleBytes = magic.length + 2;
@@ -101,9 +103,10 @@ export class FrameParser {
   #heldBytes = 0;
   /** The maximum accepted frame size in bytes. It is small until the peer has been identified. */
   lengthBytesMax: number;
-  readonly #unfinished: UnfinishedBytes | null;
+  /** Shared by all clients, so that those that never complete their frames use bounded memory. */
+  readonly #unfinished: MemoryAccount | null;
 
-  constructor(handler: FrameHandler, lengthBytesMax: number, unfinished: UnfinishedBytes | null = null) {
+  constructor(handler: FrameHandler, lengthBytesMax: number, unfinished: MemoryAccount | null = null) {
     this.#handler = handler;
     this.#unfinished = unfinished;
     this.lengthBytesMax = lengthBytesMax;
@@ -127,12 +130,15 @@ export class FrameParser {
     if (position === chunk.length) return;
     this.#held.push(position === 0 ? chunk : chunk.subarray(position));
     this.#heldBytes += chunk.length - position;
-    this.#unfinished?.add(chunk.length - position, this.#heldBytes);
+    this.#unfinished?.add(chunk.length - position);
+    if (this.#unfinished?.isFairShare(this.#heldBytes) === false) {
+      throw new FramingError('too many clients are sending large frames concurrently: try again');
+    }
   }
 
   /** Discards an incomplete frame and releases its share of the memory budget. */
   drop(): void {
-    this.#unfinished?.add(-this.#heldBytes, 0);
+    this.#unfinished?.add(-this.#heldBytes);
     this.#held = [];
     this.#heldBytes = 0;
   }
@@ -166,30 +172,5 @@ export class FrameParser {
     }
     this.#expected = kind;
     this.#neededBytes = neededBytes;
-  }
-}
-
-/**
- * A memory budget for incomplete frames, shared by several connections. A connection may hold at most as many
- * bytes as remain free: the first can take half of the limit, the next half of the rest, and so on. Clients
- * that never complete their frames therefore use bounded memory, and small frames still get through.
- */
-export class UnfinishedBytes {
-  readonly #max: number;
-  #total = 0;
-
-  constructor(max: number) {
-    this.#max = max;
-  }
-
-  /**
-   * Adds `bytes` for a connection, which then holds `connectionTotal` in total. A negative value releases
-   * bytes.
-   * @throws FramingError if the connection exceeds its share
-   */
-  add(bytes: number, connectionTotal: number): void {
-    this.#total += bytes;
-    if (bytes <= 0 || connectionTotal <= this.#max - this.#total) return;
-    throw new FramingError('too many clients are sending large frames concurrently: try again');
   }
 }

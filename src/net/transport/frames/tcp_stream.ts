@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import type { MemoryAccount } from '../../../base/memory_account.js';
 import { frameBytesMax } from '../../../base/limits.js';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { describeError } from '../../tls/tls_dialler.js';
@@ -10,7 +11,6 @@ import {
   type FrameKind,
   type FrameHandler,
   type StreamKind,
-  type UnfinishedBytes,
 } from './frame_format.js';
 import type { FrameListener, FrameStream, StreamClose } from './frame_stream.js';
 import {
@@ -61,7 +61,7 @@ export class TcpStream implements FrameStream {
     kind: StreamKind,
     runtime: Runtime,
     keepalive = hostKeepalive,
-    unfinished: UnfinishedBytes | null = null,
+    unfinished: MemoryAccount | null = null,
   ) {
     this.#socket = socket;
     this.#runtime = runtime;

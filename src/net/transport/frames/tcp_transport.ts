@@ -1,11 +1,12 @@
 import { TLSSocket } from 'node:tls';
+import { MemoryAccount } from '../../../base/memory_account.js';
 import type { Identity } from '../../../model/identity.js';
 import type { TlsDialler } from '../../tls/tls_dialler.js';
-import { clientKeepalive, unauthenticatedKeepalive, unfinishedBytesMax } from '../limits.js';
+import { clientKeepalive, unauthenticatedKeepalive, unfinishedBytesDefault } from '../limits.js';
 import { dial } from '../port/host_port.js';
 import type { FramesAcceptor } from '../port/port_listener.js';
 import { StreamTransport, type StreamTransportOptions } from '../stream_transport.js';
-import { parseStreamKind, UnfinishedBytes } from './frame_format.js';
+import { parseStreamKind } from './frame_format.js';
 import { TcpStream } from './tcp_stream.js';
 
 /**
@@ -13,8 +14,6 @@ import { TcpStream } from './tcp_stream.js';
  * its own connection, so that a snapshot never blocks Raft messages.
  */
 export class TcpTransport extends StreamTransport {
-  readonly #unfinished = new UnfinishedBytes(unfinishedBytesMax);
-
   /** @param tls the dialler for connections to other hosts, or null for unencrypted connections */
   constructor(options: StreamTransportOptions, tls: TlsDialler | null = null, connect = dial) {
     // On the wire, a probe is an exchange that ends before its hello. Every release ignores that silently.
@@ -25,8 +24,14 @@ export class TcpTransport extends StreamTransport {
     );
   }
 
-  /** Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients. */
-  acceptor(acceptClient?: (stream: TcpStream, identity: Identity) => void): FramesAcceptor {
+  /**
+   * Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients.
+   * `incoming` counts their incomplete frames.
+   */
+  acceptor(
+    acceptClient?: (stream: TcpStream, identity: Identity) => void,
+    incoming = new MemoryAccount({ bytesMax: unfinishedBytesDefault }),
+  ): FramesAcceptor {
     return (socket, preamble, identity) => {
       const kind = parseStreamKind(preamble);
       // The stream itself rejects an unknown preamble and replies with its own version. Clients are treated
@@ -39,7 +44,7 @@ export class TcpTransport extends StreamTransport {
               kind,
               this.runtime,
               isAnonymous ? unauthenticatedKeepalive : clientKeepalive,
-              this.#unfinished,
+              incoming,
             )
           : new TcpStream(socket, kind ?? 'exchange', this.runtime);
       if (kind === 'exchange') this.acceptExchange(stream);

@@ -11,6 +11,7 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
+import { MemoryAccount } from '../../../base/memory_account.js';
 import { frameBytesMax } from '../../../base/limits.js';
 import { silentLogger } from '../../../base/logger.js';
 import { nodeRuntime } from '../../../base/node_runtime.js';
@@ -18,10 +19,12 @@ import type { Runtime } from '../../../base/runtime.js';
 import {
   concurrentStreamsMax,
   grpcRequestBytesMax,
+  openRequestsBytesDefault,
   type RequestBounds,
   serverCloseGraceMs,
   serverKeepaliveTimeMs,
   serverKeepaliveTimeoutMs,
+  unfinishedBytesDefault,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
 import { addHttp2Options, type CallLabeler, tuneSessions } from './http2_sessions.js';
@@ -36,6 +39,9 @@ export interface GrpcService {
   readonly implementation: UntypedServiceImplementation;
   readonly bounds?: RequestBounds | undefined;
 }
+
+/** The accounts of incomplete messages, of the requests of open calls, and of their unread responses. */
+type PortMemory = Readonly<Record<'incoming' | 'requests' | 'responses', MemoryAccount>>;
 
 /** `runtime` defaults to the real clock. The listener applies `tls` only if `address` is a string. */
 export interface GrpcServerOptions extends Partial<PortListenerOptions> {
@@ -52,6 +58,8 @@ export interface GrpcServerOptions extends Partial<PortListenerOptions> {
   readonly acceptFrames?: FramesAcceptor;
   /** It is not called if the internals of grpc-js have changed, so a missing label must be safe. */
   readonly labelCall?: CallLabeler;
+  /** By default, the server has accounts of its own with fixed limits. */
+  readonly memory?: PortMemory;
   /** The time in milliseconds that close() allows for calls in progress. */
   readonly closeGraceMs?: number;
 }
@@ -85,7 +93,8 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   // Health and reflection use fully qualified names, such as `skerry.v1.Kv`.
   const serviceNames = services.flatMap(({ definition }) => Object.values(definition)[0]?.path.split('/')[1] ?? []);
   const healthNames = ['', ...serviceNames];
-  const interceptors = [limitOpenCalls(), limitHealthAndReflection(healthNames)];
+  const memory = options.memory ?? createPortMemory();
+  const interceptors = [limitOpenCalls(memory.requests, memory.responses), limitHealthAndReflection(healthNames)];
   if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
   for (const { definition, implementation, bounds } of services) {
@@ -104,6 +113,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const injected: ServerHttp2Session[] = [];
   const isTuned = tuneSessions(server, {
     guard: new ConnectionGuard(logger),
+    incoming: memory.incoming,
     labelCall: options.labelCall,
     streamingPaths: new Set(methods.flatMap(({ path, responseStream }) => (responseStream ? path : []))),
     onSession: (session) => {
@@ -129,6 +139,14 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     return (closing ??= shutDown(server, listener, runtime, closeGraceMs));
   };
   return { port: listener.port, server, setServing, close };
+}
+
+function createPortMemory(): PortMemory {
+  return {
+    incoming: new MemoryAccount({ bytesMax: unfinishedBytesDefault }),
+    requests: new MemoryAccount({ bytesMax: openRequestsBytesDefault }),
+    responses: new MemoryAccount({ bytesMax: openRequestsBytesDefault }),
+  };
 }
 
 /** Denies server-only methods to callers that do not have a server certificate. */

@@ -7,9 +7,9 @@ import {
   type ServerHttp2Stream,
   type Settings,
 } from 'node:http2';
+import type { MemoryAccount } from '../../../base/memory_account.js';
 import { realTimers } from '../../../base/real_time.js';
-import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
-import { flowControlWindowBytes, grpcTimeoutMsMax, unfinishedBytesMax } from '../limits.js';
+import { flowControlWindowBytes, grpcTimeoutMsMax } from '../limits.js';
 import type { ConnectionGuard } from './connection_guard.js';
 
 /** May add headers to a call before gRPC reads them. `settings` are those of the client's connection. */
@@ -17,6 +17,8 @@ export type CallLabeler = (headers: IncomingHttpHeaders, settings: Settings | un
 
 interface SessionTuning {
   readonly guard: ConnectionGuard;
+  /** Counts the incomplete messages of all connections. */
+  readonly incoming: MemoryAccount;
   readonly labelCall: CallLabeler | undefined;
   /** The paths of the methods whose responses are streams. */
   readonly streamingPaths: ReadonlySet<string>;
@@ -33,8 +35,8 @@ interface SessionTuning {
  * checks the fields. Returns false if an override has installed a version without them, in which case the
  * server runs without these settings. Call this after creating a connection injector.
  */
-export function tuneSessions(server: Server, { guard, labelCall, streamingPaths, onSession }: SessionTuning): boolean {
-  const unfinished = new UnfinishedBytes(unfinishedBytesMax);
+export function tuneSessions(server: Server, tuning: SessionTuning): boolean {
+  const { guard, incoming, labelCall, streamingPaths, onSession } = tuning;
   const inner: unknown = Reflect.get(server, 'http2Servers');
   if (!(inner instanceof Map) || inner.size === 0) return false;
   for (const http2Server of inner.keys() as Iterable<unknown>) {
@@ -48,7 +50,7 @@ export function tuneSessions(server: Server, { guard, labelCall, streamingPaths,
       guard.guardSession(session);
       session.settings({ initialWindowSize: flowControlWindowBytes });
       session.setLocalWindowSize(flowControlWindowBytes);
-      boundCalls(session, unfinished);
+      boundCalls(session, incoming);
       onSession(session);
     });
   }
@@ -135,22 +137,20 @@ const headerBytes = 5;
  * Counts the bytes of incomplete gRPC messages across all calls of a connection, because grpc-js buffers a
  * message until it is complete. A call that exceeds the limit fails with RESOURCE_EXHAUSTED.
  */
-export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBytes): void {
+export function boundCalls(session: ServerHttp2Session, unfinished: MemoryAccount): void {
   let connectionTotal = 0;
   const count = (bytes: number): void => {
     connectionTotal += bytes;
-    unfinished.add(bytes, connectionTotal);
+    unfinished.add(bytes);
   };
   session.on('stream', (stream: ServerHttp2Stream) => {
     const message = new MessageBytes();
     stream.on('data', (chunk: Buffer) => {
-      try {
-        count(message.push(chunk));
-      } catch (error) {
-        if (!(error instanceof FramingError)) throw error;
-        // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
-        realTimers.immediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
-      }
+      const bytes = message.push(chunk);
+      count(bytes);
+      if (bytes <= 0 || unfinished.isFairShare(connectionTotal)) return;
+      // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
+      realTimers.immediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
     });
     stream.once('close', () => count(-message.held));
   });

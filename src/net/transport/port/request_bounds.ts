@@ -6,9 +6,10 @@ import {
   type StatusObject,
 } from '@grpc/grpc-js';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import type { MemoryAccount } from '../../../base/memory_account.js';
 import { frameBytesMax } from '../../../base/limits.js';
 import { errorMessage } from '../../../base/thrown.js';
-import { openRequestsBytesMax, type RequestBounds, requestNumbersMax, streamedNumbersMax } from '../limits.js';
+import { type RequestBounds, requestNumbersMax, smallResponseBytesMax, streamedNumbersMax } from '../limits.js';
 import { DeferredRequest, isDeferred, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
 
@@ -55,7 +56,7 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
 /** The approximate memory in bytes of each decoded request and each encoded response. */
 const memoryEstimates = new WeakMap<object, number>();
 const bytesPerNumber = 128;
-const bytesPerField = 512;
+export const bytesPerField = 512;
 
 class TooLargeError extends Error {
   constructor(limit: string) {
@@ -118,28 +119,28 @@ class BoundedReader extends BinaryReader {
   }
 }
 
+type ServerMethod = Parameters<ServerInterceptor>[0];
+
 /**
- * Rejects new requests while the requests of open calls use too much memory, and drops responses while too
- * many are unsent. This protects against clients that never finish their calls or never read.
+ * Rejects large requests while the requests of open calls use too much memory, and drops large responses
+ * while too many are unsent. This protects against clients that never finish their calls or never read.
  */
-export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerInterceptor {
-  let openBytes = 0;
-  let responseBytes = 0;
+export function limitOpenCalls(requests: MemoryAccount, responses: MemoryAccount): ServerInterceptor {
   class CountedCall extends ServerInterceptingCall {
-    readonly #isUnary: boolean;
+    readonly #method: ServerMethod;
     #waiting = 0;
 
-    constructor(call: ConstructorParameters<typeof ServerInterceptingCall>[0], isUnary: boolean) {
+    constructor(call: ConstructorParameters<typeof ServerInterceptingCall>[0], method: ServerMethod) {
       super(call);
-      this.#isUnary = isUnary;
+      this.#method = method;
     }
 
     override sendMessage(response: object, sent: () => void): void {
-      if (!this.#isUnary) {
+      if (this.#method.responseStream) {
         super.sendMessage(response, sent);
         return;
       }
-      if (responseBytes > bytesMax) {
+      if (responses.freeBytes < 0 && this.#method.responseSerialize(response).length > smallResponseBytesMax) {
         // UNKNOWN instead of RESOURCE_EXHAUSTED, because the request may already have been applied.
         this.sendStatus({
           code: status.UNKNOWN,
@@ -152,11 +153,11 @@ export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
         sent();
       });
       this.#waiting = memoryEstimates.get(response) ?? 0;
-      responseBytes += this.#waiting;
+      responses.add(this.#waiting);
     }
 
     #free(): void {
-      responseBytes -= this.#waiting;
+      responses.add(-this.#waiting);
       this.#waiting = 0;
     }
 
@@ -174,15 +175,13 @@ export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
           }
           const bytes = memoryEstimates.get(request) ?? 0;
           own += bytes;
-          openBytes += bytes;
-          // A request must leave as much memory free as it uses, so large requests are rejected before small
-          // ones.
-          if (bytes <= bytesMax - openBytes) handler?.onReceiveMessage(request);
+          requests.add(bytes);
+          if (requests.isFairShare(bytes)) handler?.onReceiveMessage(request);
           else this.sendStatus(busyStatus());
         },
         onReceiveHalfClose: () => handler?.onReceiveHalfClose(),
         onCancel: () => {
-          openBytes -= own;
+          requests.add(-own);
           own = 0;
           this.#free();
           handler?.onCancel();
@@ -191,8 +190,7 @@ export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
       });
     }
   }
-  return ({ requestStream, responseStream }, call) =>
-    requestStream ? rejectUndecodable(call) : new CountedCall(call, !responseStream);
+  return (method, call) => (method.requestStream ? rejectUndecodable(call) : new CountedCall(call, method));
 }
 
 function rejectUndecodable(call: Parameters<ServerInterceptor>[1]): ServerInterceptingCall {

@@ -1,0 +1,83 @@
+export interface AccountLimits {
+  /** Default: no limit of its own. */
+  readonly bytesMax?: number;
+  /** The limit on the items that take() counts. Default: none. */
+  readonly countMax?: number;
+  /** The bytes that stay available to this account, however much its siblings hold. Default: 0. */
+  readonly reservedBytes?: number;
+}
+
+/**
+ * Counts the memory that is held for one purpose. Accounts form a tree: the bytes of an account also count in
+ * its parent, so the limits of siblings may add up to more than their parent's. A parent is always charged
+ * for the reserved bytes of its children, which keeps one child from starving another.
+ *
+ * An account only counts. Its owner decides whether work that does not fit waits, is rejected or is ended.
+ * Data whose size is unknown in advance is added afterwards, so an account can be overdrawn.
+ */
+export class MemoryAccount {
+  bytes = 0;
+  count = 0;
+  bytesMax: number;
+  readonly #countMax: number;
+  readonly #reservedBytes: number;
+  #parent: MemoryAccount | null;
+
+  constructor(limits: AccountLimits = {}, parent: MemoryAccount | null = null) {
+    this.bytesMax = limits.bytesMax ?? Infinity;
+    this.#countMax = limits.countMax ?? Infinity;
+    this.#reservedBytes = limits.reservedBytes ?? 0;
+    this.#parent = parent;
+    parent?.add(this.#reservedBytes);
+  }
+
+  /** The bytes that this account and its ancestors have left. It is negative if one of them is overdrawn. */
+  get freeBytes(): number {
+    const own = this.bytesMax - this.bytes;
+    if (this.#parent === null) return own;
+    const reserved = this.#reservedBytes - this.bytes;
+    return Math.min(own, Math.max(reserved, Math.max(0, reserved) + this.#parent.freeBytes));
+  }
+
+  /** Whether `count` more items of together `bytes` fit, if the limits are multiplied by `factor`. */
+  fits(bytes: number, count = 1, factor = 1): boolean {
+    if (this.count + count > this.#countMax * factor) return false;
+    return this.bytes + bytes <= (this.bytes + this.freeBytes) * factor;
+  }
+
+  /**
+   * Whether one client may hold `heldBytes` of this account, which must leave as much free. The first can
+   * take half of the limit, the next half of the rest, and so on, so small requests still get through.
+   */
+  isFairShare(heldBytes: number): boolean {
+    return heldBytes <= this.freeBytes;
+  }
+
+  /** A negative number releases bytes. */
+  add(bytes: number): void {
+    const charged = this.#chargedBytes();
+    this.bytes += bytes;
+    if (this.#chargedBytes() !== charged) this.#parent?.add(this.#chargedBytes() - charged);
+  }
+
+  /** Adds one item. */
+  take(bytes: number): void {
+    this.count++;
+    this.add(bytes);
+  }
+
+  release(bytes: number, count = 1): void {
+    this.count -= count;
+    this.add(-bytes);
+  }
+
+  /** Returns everything to the parent, which later changes no longer affect. */
+  close(): void {
+    this.#parent?.add(-this.#chargedBytes());
+    this.#parent = null;
+  }
+
+  #chargedBytes(): number {
+    return Math.max(this.bytes, this.#reservedBytes);
+  }
+}

@@ -1,0 +1,19 @@
+import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
+import { assertRejects } from '../../support/assertions.js';
+import { redisFor } from './support.js';
+
+t.test('a command that the store has no memory for fails without effect, and small ones go on', async (t) => {
+  const commands = new MemoryAccount({ bytesMax: 1_000_000 });
+  const redis = (await redisFor(t, { memory: { incoming: new MemoryAccount(), commands } })).connect();
+  await redis.rpush('list', 'small', 'v'.repeat(200_000));
+  commands.add(1_000_000);
+  const shortage = { message: /^TRYAGAIN the store is short of memory/ };
+  await assertRejects(t, redis.lrange('list', 0, -1), shortage);
+  await assertRejects(t, redis.multi().incr('count').lrange('list', 0, -1).exec(), shortage);
+  await assertRejects(t, redis.eval("redis.call('incr', 'count') return redis.pcall('lpop', 'list', 2)", 0), shortage);
+  t.strictSame([await redis.get('count'), await redis.lrange('list', 0, 0)], [null, ['small']]);
+  commands.add(-1_000_000);
+  t.equal((await redis.lrange('list', 0, -1)).length, 2);
+  t.equal(commands.bytes, 0, 'nothing stays charged');
+});
