@@ -10,8 +10,8 @@ import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
  * - DEADLINE_EXCEEDED: the operation timed out and was not applied.
  * - UNDETERMINED: a write timed out or lost its session, and may or may not have been applied.
  * - PLACEMENT_UNAVAILABLE: no placement member responded in time.
- * - CLIENT_OVERLOADED: too many operations are queued in this client, or too many writes to the shard got no
- *   response.
+ * - CLIENT_OVERLOADED: calls keep arriving faster than they are served, too many are queued in this client,
+ *   or too many writes to the shard got no response.
  * - SERVER_BUSY: a store is overloaded or the keyspace has reached its rate limit, and the retry delay
  *   exceeds the time left. Nothing was applied.
  * - QUOTA_EXCEEDED: the keyspace has reached its storage quota, and the write would add data. Nothing was

@@ -13,31 +13,35 @@ export const inFlightBytesMax = 64 * 1024 * 1024;
 export const waitingBytesMax: number = 256 * 1024 * 1024;
 /** The memory overhead of a queued operation, excluding its key and value. */
 export const waitingOpBytes = 1_024;
-/** This many operations (half a frame) may always be queued, so that the response rate is still measured. */
-export const sheddingQueueLengthMin: number = 64;
+/** This many operations (half a frame), and this many transactions for one key, may always wait. */
+export const waitingOpsMin: number = 64;
+export const waitingForKeyMin = 8;
+/** An overloaded queue refuses a call that would wait for this time, or for this share of its timeout. */
+export const waitingMsMax = 100;
+export const waitingShareMax = 0.1;
+/** It drops a call that has waited for this multiple, such as one that it accepted before the overload. */
+export const waitingDropFactor = 5;
+/** A queue is overloaded once it has been growing for this share of a call's timeout (load_shedder.ts). */
+export const overloadTimeoutShare = 0.2;
 /**
- * Under sustained overload, an operation is rejected unless its timeout exceeds the expected queueing time by
- * waitingMarginMs, or the queueing time is at most waitingShareMin of the timeout. The margin allows for an
- * election, a slower store, other clients or a pause of this process.
+ * Growth in this many intervals suffices once this many calls are unserved, or more for a timeout above the
+ * default. Accepting them at such a rate saturates the process, which then cannot renew its locks.
  */
-export const waitingMarginMs = 1_500;
-export const waitingShareMin = 0.25;
+export const flood = { intervals: 4, calls: 110_000 } as const;
+/** The growth must exceed this share of the served calls, so that a few failing calls do not count. */
+export const overloadGrowthShareMin = 1 / 32;
+/** While no call is served, this many must fail before that counts as growth. */
+export const overloadDropsMin = 16;
+/** How often the growth and the service rate are sampled, and the half-life of old samples of the rate. */
+export const overloadIntervalMs = 100;
+export const serviceRateHalfLifeMs = 250;
+/** An overload ends after this time without growth. */
+export const overloadGapMs = 1_000;
 /**
- * Overload counts as sustained once it has lasted for this share of an operation's timeout. At up to five
- * times the stores' capacity, the queue that has formed by then can still be served within that timeout.
+ * The refusals of one turn of the event loop that get an error object of their own. The others share the last
+ * one, because creating it would be most of the cost of a refusal.
  */
-export const excessDemandTimeoutShare = 0.2;
-/** Demand must exceed the responses by this share, so that a few failing calls do not count as overload. */
-export const excessDemandShareMin = 1 / 32;
-/** While no response arrives, this many calls must fail before that counts as excess demand. */
-export const excessDemandDropsMin = 16;
-/** A period of overload ends after this time without excess demand. */
-export const excessDemandGapMs = 1_000;
-/**
- * The sampling interval of the response rate while operations are queued, and the half-life of old samples.
- */
-export const responseRateIntervalMs = 100;
-export const responseRateHalfLifeMs = 500;
+export const refusalErrorsMax = 16;
 
 /**
  * The latency target. Above it, the client reduces the operations in flight. It is lower than the stores'

@@ -26,6 +26,8 @@ export interface CallTarget {
  */
 export interface Call<Input, Options, Request, Result> {
   readonly optionNames: ReadonlySet<string>;
+  /** True if an overloaded client refuses the call. One that ends earlier work should be let through. */
+  readonly isRefusable?: boolean;
   /** Names the call in traces. It must not throw on invalid input. A call without it is not traced. */
   readonly describe?: (input: Input) => TraceSubject;
   /**

@@ -17,7 +17,7 @@ import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
 import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
-import { computeDeadlineMs, type WaitLimits } from './arguments.js';
+import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arguments.js';
 import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
 import type { CloseCode } from './router/operation_errors.js';
@@ -57,6 +57,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   /** The first configured address of placement. It names the cluster in traces. */
   readonly address: string;
   readonly timeoutMs: number;
+  readonly shedsLoad: boolean;
   readonly runtime: Runtime;
   /** True if placement's last response said that the keyspace does not exist. */
   isDropped = false;
@@ -96,6 +97,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.keyspace = keyspace;
     this.address = options.addresses[0] ?? '';
     this.timeoutMs = options.timeoutMs;
+    this.shedsLoad = options.limits.shedLoad ?? true;
     this.runtime = options.runtime;
     this.#placement = placement;
     this.#ownStore = options.ownStore;
@@ -262,6 +264,19 @@ export class ClientCore implements RouterPort, TransactionPort {
   /** See OwnStore. */
   getNow(userKey: Buffer): Buffer | null | undefined {
     return this.#ownStore?.getNow(this.keyspace.keyspaceId, userKey);
+  }
+
+  /** Whether a new call may begin. If not, refuse() must follow. The options need not be valid. */
+  admits(options: OperationOptions | null | undefined): boolean {
+    const deadline = options?.deadline;
+    const leftMs = deadline instanceof Date ? deadline.getTime() - this.runtime.wallMs() : undefined;
+    const timeoutMs = typeof options?.timeoutMs === 'number' ? options.timeoutMs : (leftMs ?? this.timeoutMs);
+    return this.#router.admits(Math.min(timeoutMs, leftMs ?? Infinity));
+  }
+
+  /** Returns the outcome of a call that the client is too overloaded to begin. */
+  refuse(): Promise<never> {
+    return new Promise((_, reject) => this.#router.refuse(reject));
   }
 
   /** Submits an operation, which settles its own promise. */

@@ -39,9 +39,9 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly waitingOps?: number | undefined;
   /**
-   * By default, an operation fails immediately with CLIENT_OVERLOADED if calls have been arriving faster than
-   * the stores serve them for a fifth of its timeout, and those queued before it are expected to use up that
-   * timeout. If this is false, operations always wait until their deadline.
+   * By default, a call fails with CLIENT_OVERLOADED instead of waiting for more than 100 ms, once calls have
+   * been arriving faster than they are served for a fifth of its timeout. If this is false, calls always wait
+   * until their deadline.
    */
   readonly shedLoad?: boolean | undefined;
   /**

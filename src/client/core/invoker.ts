@@ -10,7 +10,8 @@ import type { KeyspaceBinding } from './keyspace_binding.js';
 /**
  * Runs calls, with the steps that they all share:
  *
- *     trace ─▶ check the options ─▶ parse ─▶ detect a nested write ─▶ follow a recreated keyspace ─▶ run
+ *     trace ─▶ refuse under overload ─▶ check the options ─▶ parse ─▶ detect a nested write
+ *           ─▶ follow a recreated keyspace ─▶ run
  *
  * Tracing and rebinding are rare and need closures. They have their own methods, because V8 allocates the
  * variables that a closure captures whenever the enclosing function is entered.
@@ -47,6 +48,7 @@ export class Invoker implements CallTarget {
     input: I,
     options: O,
   ): AsyncGenerator<T, void, undefined> {
+    if (call.isRefusable === true && !this.core.admits(options)) await this.core.refuse();
     const request = this.#check(call, input, options);
     if (this.#binding.isStale) await this.#binding.rebind();
     yield* call.run(this, request, options);
@@ -67,6 +69,7 @@ export class Invoker implements CallTarget {
   }
 
   #start<I, O extends object, R, T>(call: Call<I, O, R, Promise<T>>, input: I, options: O): Promise<T> {
+    if (call.isRefusable === true && !this.core.admits(options)) return this.core.refuse();
     try {
       const request = this.#check(call, input, options);
       return this.#binding.isStale ? this.#runAfterRebind(call, request, options) : call.run(this, request, options);

@@ -30,6 +30,7 @@ import { Invoker } from './invoker.js';
 import { wholeKeyspace } from './history/history_calls.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import * as reads from './read_calls.js';
+import { isTracing } from './tracing.js';
 import { transactionCall, type TransactionCallOptions } from './transaction_call.js';
 import * as writes from './write_calls.js';
 
@@ -95,6 +96,15 @@ export class KeyspaceClient {
 
   stats(): ClientStats {
     return this.#core.stats();
+  }
+
+  /**
+   * Returns the outcome of a call that would be refused, so that its caller need not encode the arguments. A
+   * traced call is refused later, inside its trace. Returning the result from an async function would triple
+   * the cost of a refusal, which matters for the cheapest calls.
+   */
+  refuseIfOverloaded(options: OperationOptions | undefined): Promise<never> | null {
+    return this.#core.admits(options) || isTracing() ? null : this.#core.refuse();
   }
 
   get(key: KeyLike, options: ReadOptions = noOptions): Promise<Buffer | null> {
@@ -200,6 +210,11 @@ export class KeyspaceClient {
 
   write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
     return this.#calls.invoke(writes.writeCall, request, options);
+  }
+
+  /** Like write(), but an overloaded client accepts it too, because others wait for what it releases. */
+  release(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    return this.#calls.invoke(writes.releaseCall, request, options);
   }
 
   /**

@@ -20,6 +20,7 @@ type Entries = (DecodedRow | null)[];
 function declareGet<T>(decode: (row: Buffer) => T): KeyRead<T | null> {
   return {
     optionNames: check.readOptionNames,
+    isRefusable: true,
     describe: (key) => ({ operation: 'get', keys: [key] }),
     parse: check.validateKey,
     run: ({ core }, key, options) =>
@@ -36,6 +37,7 @@ export const getEntryCall = declareGet(decodeRow);
 
 export const existsCall: KeyRead<boolean> = {
   optionNames: check.readOptionNames,
+  isRefusable: true,
   describe: (key) => ({ operation: 'exists', keys: [key] }),
   parse: check.validateKey,
   run: ({ core }, key, options) =>
@@ -52,6 +54,7 @@ function parseKeys(keys: readonly KeyLike[], max: number): Buffer[] {
 
 export const getEntriesCall: Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> = {
   optionNames: check.readOptionNames,
+  isRefusable: true,
   describe: (keys) => ({ operation: 'getMany', keys }),
   parse: (keys) => parseKeys(keys, batchKeysMax),
   run: async ({ core }, keys, options) => {
@@ -66,6 +69,7 @@ export const getEntriesCall: Call<readonly KeyLike[], ReadOptions, readonly Buff
 
 export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
   optionNames: check.writeOptionNames,
+  isRefusable: true,
   describe: (keys) => ({ operation: 'getMany', keys }),
   parse: (keys) => parseKeys(keys, atomicBatchKeysMax),
   run: async (target, keys, options) => {
@@ -90,6 +94,7 @@ export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly 
 /** A scan is not traced as a whole. Each of its pages is (range_scan.ts). */
 export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<readonly KeyRow[]>> = {
   optionNames: check.scanOptionNames,
+  isRefusable: true,
   parse: check.parseBounds,
   run: ({ core }, { start, end, prefix }, options) =>
     scanPages(core, {
@@ -111,6 +116,7 @@ export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<r
 
 export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly below: Buffer }, Promise<number>> = {
   optionNames: check.countOptionNames,
+  isRefusable: true,
   describe: () => ({ operation: 'count', keys: [] }),
   parse: (range) => ({
     ...check.parseBounds(range),
@@ -129,6 +135,7 @@ export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly 
 
 export const copyPageCall: Call<CopyOp, OperationOptions, CopyOp, Promise<CopyPage>> = {
   optionNames: check.writeOptionNames,
+  isRefusable: true,
   parse: (request) => request,
   run: ({ core }, request, options) =>
     new Promise((resolve, reject) => {

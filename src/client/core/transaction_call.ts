@@ -23,6 +23,7 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     'after',
     'allowUnlockedRanges',
   ]),
+  isRefusable: true,
   describe: () => ({ operation: 'transaction', keys: [] }),
   parse: (body, options) => ({
     body,

@@ -33,6 +33,7 @@ function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extend
 ): Call<Input, Options, readonly [Mutation], Promise<Result>> {
   return {
     optionNames,
+    isRefusable: true,
     describe: ({ key }) => ({ operation, keys: [key] }),
     parse: (input, options) => [toMutation(input, options)],
     listMutations: (mutations) => mutations,
@@ -76,6 +77,7 @@ export const batchWriteCall: Call<
   Promise<{ applied: boolean }>
 > = {
   optionNames: check.batchWriteOptionNames,
+  isRefusable: true,
   describe: (mutations) => ({ operation: 'batchWrite', keys: listKeys(mutations) }),
   parse: (mutations, options) => {
     const atomic = options.atomic ?? false;
@@ -105,6 +107,7 @@ function toBatchMutation(mutation: ClientMutation, atomic: boolean): Mutation {
 function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CommitRequest, Promise<WriteAnswer>> {
   return {
     optionNames: check.writeOptionNames,
+    isRefusable: lane === 'queued',
     describe: (request: WriteRequest | undefined) => ({
       operation: nameWrite(request?.mutations),
       keys: listKeys(request?.mutations),
@@ -149,10 +152,12 @@ function parseWrite(request: WriteRequest): CommitRequest {
 }
 
 export const writeCall = declareWrite('queued');
+export const releaseCall: typeof writeCall = { ...writeCall, isRefusable: false };
 export const urgentWriteCall = declareWrite('direct');
 
 export const deleteRangeCall: Call<UserKeyRange, OperationOptions, KeyBounds, Promise<void>> = {
   optionNames: check.writeOptionNames,
+  isRefusable: true,
   describe: () => ({ operation: 'deleteRange', keys: [] }),
   parse: check.parseDeletionBounds,
   run: async ({ core }, bounds, options) => {

@@ -182,6 +182,8 @@ export class Atomic<V = unknown> {
 
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
   async commit(options?: OperationOptions): Promise<CommitResult> {
+    const refusal = this.#scope.client.refuseIfOverloaded(options);
+    if (refusal !== null) return refusal;
     const response = await this.write(false, options);
     if (response.ok) return { ok: true, revision: revisionText(response.revision) };
     const failed = new Set(response.conflicts.map(toMapKey));

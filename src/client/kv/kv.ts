@@ -126,7 +126,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /** Reads an entry. If the key does not exist, `value`, `revision` and `expiresAt` are null. */
-  async get<T extends V = V>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
+  get<T extends V = V>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
+    return this.#scope.client.refuseIfOverloaded(options) ?? this.#get(key, options);
+  }
+
+  async #get<T>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { client, keys } = this.#scope;
     return decodeMaybeEntry(this.#scope, key, await client.getEntry(keys.encode(key), options));
   }
@@ -136,6 +140,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * consistent snapshot.
    */
   async getMany<T extends V = V>(keyList: readonly Key[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
+    const refusal = this.#scope.client.refuseIfOverloaded(options);
+    if (refusal !== null) return refusal;
     const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
     const { client, keys } = this.#scope;
@@ -148,7 +154,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * Writes a value, and resolves with its revision once it is durable on a majority of the replicas. Without
    * `expireIn` or `lease`, the entry never expires.
    */
-  async set(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision> {
+  set(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision> {
+    return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(key, value, options);
+  }
+
+  async #set(key: Key, value: V, options: WriteOptions): Promise<Revision> {
     const { expireIn, lease, timeoutMs, deadline, signal } = entryOptions(options);
     const { client, keys, values } = this.#scope;
     if (lease !== undefined) {
@@ -166,6 +176,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /** Writes a value only if the key does not exist. Resolves with the revision, or with null if it exists. */
   async create(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision | null> {
+    const refusal = this.#scope.client.refuseIfOverloaded(options);
+    if (refusal !== null) return refusal;
     const { expireIn, lease, ...call } = entryOptions(options);
     const result = await this.atomic().check(noEntry(key)).set(key, value, { expireIn, lease }).commit(call);
     return result.ok ? result.revision : null;
@@ -182,6 +194,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
     change: (old: T | null) => T | null | Promise<T | null>,
     options: IncrementOptions = noOptions,
   ): Promise<MaybeEntry<T>> {
+    const refusal = this.#scope.client.refuseIfOverloaded(options);
+    if (refusal !== null) return refusal;
     checkOptionNames(options, incrementOptionNames);
     return update(this.#scope, key, change, options);
   }
@@ -201,6 +215,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
     body: (tx: Transaction<V>) => T | Promise<T>,
     options: TransactionOptions = noOptions,
   ): Promise<T> {
+    const refusal = this.#scope.client.refuseIfOverloaded(options);
+    if (refusal !== null) return refusal;
     checkOptionNames(options, transactionOptionNames);
     const isFunction: boolean = typeof body === 'function';
     if (!isFunction) throw invalidArgument('body', 'WRONG_TYPE', 'transaction() takes a function');
@@ -220,7 +236,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * its expiry unless a new one is given. With `keepExpiry`, only the call that creates it sets the expiry.
    * If it has a lease, pass the lease each time, or the counter is detached and expires within its `ttl`.
    */
-  async increment(key: Key, by: number | bigint = 1, options: IncrementOptions = noOptions): Promise<bigint> {
+  increment(key: Key, by: number | bigint = 1, options: IncrementOptions = noOptions): Promise<bigint> {
+    return this.#scope.client.refuseIfOverloaded(options) ?? this.#increment(key, by, options);
+  }
+
+  async #increment(key: Key, by: number | bigint, options: IncrementOptions): Promise<bigint> {
     checkOptionNames(options, incrementOptionNames);
     const { expireIn, lease, keepExpiry, ...call } = options;
     const { findings } = await this.#write(this.atomic().sum(key, by, { expireIn, lease, keepExpiry }), call);
@@ -237,6 +257,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /** Deletes an entry. Resolves with false if it did not exist. */
   async delete(key: Key, options?: OperationOptions): Promise<boolean> {
+    const refusal = this.#scope.client.refuseIfOverloaded(options);
+    if (refusal !== null) return refusal;
     return this.#writeAndCheckFound(this.atomic().delete(key), options);
   }
 

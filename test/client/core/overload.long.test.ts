@@ -101,7 +101,8 @@ class World {
       },
     };
     const router = must(this.#routers[this.#submitted++ % this.#routers.length], 'the next client');
-    router.submit(new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done')));
+    if (!router.admits(timeoutMs)) router.refuse(init.reject);
+    else router.submit(new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done')));
   }
 
   count(outcome: string): number {
@@ -219,6 +220,44 @@ for (const [clients, servedPerMs] of [
     },
   );
 }
+
+t.test('with the default timeout, no call that is served from the fifth second on has waited long', async (t) => {
+  const world = new World();
+  for (let ms = 0; ms < 6_000; ms++) {
+    if (ms === 4_000) world.tookMs.length = 0;
+    for (let i = 0; i < 6; i++) world.write(10_000);
+    world.serve(2);
+  }
+  t.equal(world.tookMs.length, 2 * 2_000);
+  t.ok(Math.max(...world.tookMs) < 1_000, `at most ${Math.max(...world.tookMs)} ms`);
+});
+
+t.test('overload is shed even if the callers leave the client more than a second between responses', async (t) => {
+  const world = new World();
+  for (let turn = 0; turn < 6; turn++) {
+    for (let i = 0; i < 1_200; i++, world.nowMs++) world.write(10_000);
+    world.serve(200);
+  }
+  t.ok(world.count('CLIENT_OVERLOADED') > 1_000);
+});
+
+t.test(
+  'a flood is shed early, but not 100,000 calls that are made over a second, or a few larger bursts',
+  async (t) => {
+    const countRefusals = (turns: number, callsPerTurn: number, turnMs: number): number => {
+      const world = new World();
+      for (let turn = 0; turn < turns; turn++) {
+        for (let i = 0; i < callsPerTurn; i++) world.write(10_000);
+        world.nowMs += turnMs;
+        world.serve(200);
+      }
+      return world.count('CLIENT_OVERLOADED');
+    };
+    t.ok(countRefusals(10, 13_000, 100) > 10_000);
+    t.equal(countRefusals(10, 10_000, 100), 0);
+    t.equal(countRefusals(2, 60_000, 600), 0);
+  },
+);
 
 t.test('without overload nothing is rejected, even in a long burst', async (t) => {
   const world = new World();
@@ -423,7 +462,7 @@ t.test('temporarily rejected operations succeed once the store recovers', async 
 });
 
 t.test('a possibly applied write is sent even without retry budget, to learn its outcome', async (t) => {
-  const load = new LoadControl(10);
+  const load = new LoadControl(10, { nowMs: () => 0, nextTurn: (fn) => fn() });
   const write = (): WriteOperation => {
     const init = { key: Buffer.from('k'), consistency: 0, deadlineMs: 1_000, bytes: 1, reject: () => undefined };
     const operation = new WriteOperation(init, noKeys, [], () => undefined);
@@ -493,6 +532,21 @@ t.test('an operation with less time left than the minimum latency is not sent', 
   t.equal(world.sent, sent);
   t.equal(world.lastError?.code, 'DEADLINE_EXCEEDED');
   t.match(world.lastError?.message, /^not sent: /);
+});
+
+t.test('a write that may have been applied is not described as unsent', async (t) => {
+  const world = new World();
+  world.write(1_000);
+  const { router, operation } = must(world.flush()[0], 'the write');
+  router.handleFailure(operation, 'connectionLost', 'reset');
+  while (world.nowMs < 999) world.pass();
+  router.lookUpDone([]);
+  world.nowMs += 0.5;
+  world.flush();
+  assertMatch(t, world.lastError, {
+    code: 'UNDETERMINED',
+    message: /^not retried after an attempt without a response/,
+  });
 });
 
 t.test('a retry that is not sent for lack of time names the last failure', async (t) => {

@@ -1,9 +1,11 @@
+import { Fifo } from '../../../base/fifo.js';
 import type { DelayWindow } from '../../../model/delay_window.js';
 import { waitingOpBytes } from '../../limits.js';
 import type { Operation } from '../router/operation.js';
 
 /** The fields that admission uses. `parked` marks an operation that is admitted but is not at any store. */
-type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'deferred' | 'done'>;
+type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'deferred' | 'done'> &
+  Partial<Pick<Operation, 'lane'>>;
 
 /**
  * Limits the operations that a client has in flight, by count (an adaptive window that follows latency) and
@@ -24,9 +26,10 @@ export class ClientAdmission<T extends Admitted> {
   readonly #waitingOpsMax: number;
   #bytes = 0;
   #parked = 0;
-  /** The slots before `#head` are cleared, because a finished operation retains its result. */
-  #queue: (T | undefined)[] = [];
-  #head = 0;
+  #continued = 0;
+  readonly #queue = new Fifo<T>();
+  /** The items of the `continued` lane, which are admitted first. */
+  readonly #ahead = new Fifo<T>();
   #waiting = 0;
   #waitingBytes = 0;
   #deferred = 0;
@@ -42,6 +45,11 @@ export class ClientAdmission<T extends Admitted> {
 
   get inFlight(): number {
     return this.#window.ops + this.#parked;
+  }
+
+  /** The operations in flight of transactions that have had their first response. */
+  get continued(): number {
+    return this.#continued;
   }
 
   get inFlightBytes(): number {
@@ -67,7 +75,7 @@ export class ClientAdmission<T extends Admitted> {
       return 'admitted';
     }
     if (!this.#reserveQueueBytes(item)) return 'refused';
-    this.#queue.push(item);
+    (item.lane === 'continued' ? this.#ahead : this.#queue).push(item);
     this.#waiting++;
     return 'waiting';
   }
@@ -117,6 +125,7 @@ export class ClientAdmission<T extends Admitted> {
   /** Admits an item unconditionally, because it is a part of one that was already admitted. */
   add(item: T): void {
     item.admitted = true;
+    if (item.lane === 'continued') this.#continued++;
     this.#window.enter();
     this.#bytes += item.bytes;
   }
@@ -143,6 +152,7 @@ export class ClientAdmission<T extends Admitted> {
   leave(item: T): void {
     if (item.admitted) {
       item.admitted = false;
+      if (item.lane === 'continued') this.#continued--;
       if (item.parked) this.#parked--;
       else this.#window.leave();
       item.parked = false;
@@ -156,14 +166,10 @@ export class ClientAdmission<T extends Admitted> {
   /** Admits and returns the next queued item. Returns null if there is none or it does not fit. */
   next(): T | null {
     for (;;) {
-      const item = this.#queue[this.#head];
-      if (item === undefined) return null;
-      if (!item.done && !this.#hasCapacity(item)) return null;
-      this.#queue[this.#head++] = undefined;
-      if (this.#head >= 1_024 && this.#head * 2 >= this.#queue.length) {
-        this.#queue = this.#queue.slice(this.#head);
-        this.#head = 0;
-      }
+      const queue = this.#ahead.length > 0 ? this.#ahead : this.#queue;
+      const item = queue.first;
+      if (item === undefined || (!item.done && !this.#hasCapacity(item))) return null;
+      queue.shift();
       if (item.done) continue;
       this.#removeFromWaiting(item);
       this.add(item);

@@ -1,33 +1,30 @@
+import type { Runtime } from '../../../base/runtime.js';
 import { DelayWindow } from '../../../model/delay_window.js';
 import { isOverloadLimit } from '../../../model/overload_limits.js';
+import { OpKind } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
 import {
-  excessDemandTimeoutShare,
   inFlightGrowthOps,
   inFlightOpsInitial,
   inFlightOpsMin,
   sendTimeMsMin,
   serviceIntervalMs,
   serviceTargetMs,
-  sheddingQueueLengthMin,
-  waitingMarginMs,
-  waitingShareMin,
+  waitingOpsMin,
 } from '../../limits.js';
 import { type Operation, WriteOperation } from '../router/operation.js';
-import { overloadedError, tooLateError } from '../router/operation_errors.js';
+import { tooLateError } from '../router/operation_errors.js';
 import type { ClientAdmission } from './client_admission.js';
-import { ExcessDemand } from './excess_demand.js';
+import { LoadShedder } from './load_shedder.js';
 import { OverloadBudgets, type OverloadRejection } from './overload_budget.js';
 import { ServiceTime } from './service_time.js';
-import { WaitingTime } from './waiting_time.js';
 
-type Backlog = Pick<ClientAdmission<Operation>, 'waiting' | 'inFlight'>;
+type Backlog = Pick<ClientAdmission<Operation>, 'waiting' | 'inFlight' | 'continued'>;
 
 /**
- * Client-side load shedding. Under overload, it rejects operations early if they would miss their deadline:
+ * Keeps an overloaded client doing useful work:
  *
- *     submit ─▶ is the overload sustained,                 excess_demand
- *               and would it be queued for too long?       waiting_time
+ *     call   ─▶ is the queue overloaded and full?          load_shedder
  *            ─▶ wait for a slot in the adaptive window     src/model/delay_window
  *            ─▶ does it have enough time left?             service_time
  *            ─▶ send
@@ -36,14 +33,13 @@ type Backlog = Pick<ClientAdmission<Operation>, 'waiting' | 'inFlight'>;
 export class LoadControl {
   /** Limits the operations in flight. */
   readonly window: DelayWindow;
-  /** Must be notified when operations start and stop queueing. */
-  readonly waiting = new WaitingTime();
-  readonly #demand = new ExcessDemand();
+  readonly shedder: LoadShedder;
   readonly #reads = new ServiceTime();
   readonly #writes = new ServiceTime();
   readonly #budgets = new OverloadBudgets();
 
-  constructor(inFlightOps: number) {
+  constructor(inFlightOps: number, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>) {
+    this.shedder = new LoadShedder(runtime, waitingOpsMin);
     this.window = new DelayWindow({
       targetMs: serviceTargetMs,
       intervalMs: serviceIntervalMs,
@@ -54,26 +50,11 @@ export class LoadControl {
     });
   }
 
-  /**
-   * Returns an error if the operation would be queued for too long, or else null. The recent response rate
-   * alone cannot tell, because a dip of one second says little about the next ten. The demand must also have
-   * exceeded that rate for a part of the operation's timeout.
-   */
-  checkQueueDelay(operation: Operation, { waiting, inFlight }: Backlog, nowMs: number): SkerryError | null {
-    const hasQueue = waiting >= sheddingQueueLengthMin;
+  /** Whether a new call may join the queue of operations. */
+  admits(timeoutMs: number, { waiting, inFlight }: Backlog): boolean {
     // While the window is still large, the queue forms at the stores.
-    if (hasQueue || !this.window.isUncongested) this.#demand.recordArrival(waiting + inFlight, nowMs);
-    if (!hasQueue) return null;
-    const leftMs = operation.deadlineMs - nowMs;
-    if (this.#demand.durationMs <= leftMs * excessDemandTimeoutShare) return null;
-    // After the window has shrunk, the excess operations must finish before others are admitted.
-    const beyond = Math.max(0, this.window.ops - this.window.opsMax);
-    // If no response has ever arrived in time, the rate is unknown.
-    const queuedMs = this.waiting.expectedMs(waiting + beyond, nowMs) || (this.#demand.isStarved ? leftMs : 0);
-    const waitMs = queuedMs + this.#serviceTimeFor(operation).fastestMs(nowMs);
-    if (waitMs <= Math.max(leftMs - waitingMarginMs, leftMs * waitingShareMin)) return null;
-    this.#demand.recordDropped(nowMs);
-    return overloadedError('waitingMarginMs', waitMs);
+    const isCongested = waiting >= waitingOpsMin || !this.window.isUncongested;
+    return !isCongested || this.shedder.admits(timeoutMs, waiting, inFlight);
   }
 
   /** Returns an error if the operation has less time left than a response takes, or else null. */
@@ -81,21 +62,22 @@ export class LoadControl {
     const leftMs = operation.deadlineMs - nowMs;
     const neededMs = Math.max(sendTimeMsMin, this.#serviceTimeFor(operation).fastestMs(nowMs));
     if (leftMs >= neededMs) return null;
-    this.#demand.recordDropped(nowMs);
+    this.shedder.recordDropped();
     return tooLateError(operation, leftMs, neededMs);
   }
 
-  /** Records an operation that was rejected because the queue is full. */
-  recordQueueFull(nowMs: number): void {
-    this.#demand.recordDropped(nowMs);
+  /** Records an operation that has its result. The later requests of a call that has begun do not count. */
+  recordCompleted({ lane, isBackground }: Operation): void {
+    if (lane === 'queued' && !isBackground) this.shedder.recordServed();
   }
 
   /** Records a successful response. */
-  recordServed(operation: Operation, nowMs: number): void {
+  recordServed(operation: Operation, { continued }: Backlog, nowMs: number): void {
     if (operation.isBackground) return;
-    this.waiting.recordResponse(nowMs);
-    this.#demand.recordResponse(nowMs);
-    this.window.observe(operation.writtenMs, nowMs);
+    this.recordCompleted(operation);
+    // The quick reads with which transactions begin would hide the queue of their commits at the stores.
+    const hidesCommits = continued > inFlightOpsMin && operation.lane === 'queued' && operation.kind !== OpKind.write;
+    if (!hidesCommits) this.window.observe(operation.writtenMs, nowMs);
     this.#serviceTimeFor(operation).observe(nowMs - operation.writtenMs, nowMs);
     this.#budgets.find(operation.storeId, operation instanceof WriteOperation, nowMs)?.recordServed();
   }
@@ -103,7 +85,7 @@ export class LoadControl {
   /** Records a timeout, which counts as a latency sample of that length. */
   recordTimeout(operation: Operation, nowMs: number): void {
     if (operation.isBackground) return;
-    this.#demand.recordDropped(nowMs);
+    this.shedder.recordDropped();
     if (operation.written && nowMs - operation.writtenMs > serviceTargetMs) {
       this.window.observe(operation.writtenMs, nowMs);
     }

@@ -17,6 +17,8 @@ interface RouterCallbacks {
   fail(operation: Operation, error: SkerryError): void;
   /** Fails an operation that had no effect and that the caller may retry immediately. */
   reject(operation: Operation, error: SkerryError): void;
+  /** Fails an operation that the overloaded queue has dropped. */
+  shed(operation: Operation): void;
 }
 
 /**
@@ -53,19 +55,21 @@ export class AdmissionControl {
     this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes, waitingOps);
   }
 
+  /** Whether a new call may begin. It is asked once for all operations of the call. */
+  admits(timeoutMs: number): boolean {
+    return !this.#shedsLoad || this.#load.admits(timeoutMs, this.admission);
+  }
+
   /** Admits or queues an operation. Returns an error if neither is possible. */
   enter(operation: Operation): SkerryError | null {
-    const nowMs = this.#runtime.nowMs();
-    const rejection = this.#shedsLoad ? this.#load.checkQueueDelay(operation, this.admission, nowMs) : null;
-    if (rejection !== null) return rejection;
     const entry = this.admission.enter(operation);
     if (entry === 'refused') {
-      this.#load.recordQueueFull(nowMs);
+      this.#load.shedder.recordDropped();
       return this.#queueFullError();
     }
     this.#wheel.add(operation, operation.deadlineMs);
     if (entry === 'admitted') this.#begin(operation);
-    else this.#load.waiting.begin(nowMs);
+    else operation.queuedMs = this.#runtime.nowMs();
     return null;
   }
 
@@ -126,11 +130,16 @@ export class AdmissionControl {
       const next = write ?? this.admission.next();
       if (next === null) break;
       if (next.done || this.wouldMissDeadline(next, nowMs)) continue;
-      if (write === null) this.#begin(next);
-      else this.#router.start(write);
+      if (write !== null) this.#router.start(write);
+      else if (this.#hasWaitedTooLong(next, nowMs)) this.#router.shed(next);
+      else this.#begin(next);
     }
     this.#isAdmitting = false;
-    if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
+  }
+
+  #hasWaitedTooLong({ lane, queuedMs, deadlineMs }: Operation, nowMs: number): boolean {
+    const { waiting } = this.admission;
+    return lane === 'queued' && this.#load.shedder.hasWaitedTooLong(deadlineMs - queuedMs, nowMs - queuedMs, waiting);
   }
 
   /** Returns a write that has a slot and no longer waits for another write, or null. */
@@ -155,7 +164,7 @@ export class AdmissionControl {
   }
 
   #queueFullError(): SkerryError {
-    return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
+    return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax');
   }
 
   /** Returns true if the write must wait for an earlier one. */

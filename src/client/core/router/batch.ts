@@ -19,7 +19,8 @@ export interface BatchContext {
   readonly maxStalenessMs?: number | undefined;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
-  readonly lane: Lane;
+  /** A transaction changes it after its first response. */
+  lane: Lane;
   readonly owner?: WriteOwner;
   /** Receives the keys of each response to a read that has missed some of them. */
   readonly onStamps?: (keys: readonly Buffer[], stamps: AbsenceStamps) => void;

@@ -40,12 +40,13 @@ type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' |
 /**
  * How an operation passes the queues of its own client.
  *
- *     queued   it waits for an in-flight slot, and a write waits for the earlier writes to its keys
- *     direct   it skips both, because it belongs to admitted work or the queued operations may wait for it
- *     noWait   as `direct`, and it fails on a locked key, because its submitter holds locks
- *     commit   as `noWait`, but it waits if an earlier attempt may have been applied, to learn the outcome
+ *     queued     it waits for an in-flight slot, and a write waits for the earlier writes to its keys
+ *     continued  as `queued`, but it gets a slot first and is never shed, because its transaction has begun
+ *     direct     it skips both, because it belongs to admitted work or the queued operations may wait for it
+ *     noWait     as `direct`, and it fails on a locked key, because its submitter holds locks
+ *     commit     as `noWait`, but it waits if an earlier attempt may have been applied, to learn the outcome
  */
-export type Lane = 'queued' | 'direct' | 'noWait' | 'commit';
+export type Lane = 'queued' | 'continued' | 'direct' | 'noWait' | 'commit';
 
 /** The failure of the last attempt. It becomes the cause of the final error. */
 export interface LastFailure {
@@ -105,6 +106,8 @@ export abstract class Operation implements WireOp, WheelEntry {
 
   state: OperationState = 'waiting';
   lane: Lane = 'queued';
+  /** When it began to wait for an in-flight slot. */
+  queuedMs = 0;
   /** True while it counts as in flight. */
   admitted = false;
   parked = false;

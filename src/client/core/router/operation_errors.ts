@@ -82,9 +82,10 @@ export function deadlineError(operation: Operation): SkerryError {
 export function tooLateError(operation: Operation, leftMs: number, neededMs: number): SkerryError {
   const left = Math.max(0, Math.round(leftMs));
   const last = describeLastFailure(operation);
+  const what = isUncertain(operation) ? 'not retried after an attempt without a response' : 'not sent';
   return timeoutError(
     operation,
-    `not sent: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms${last}`,
+    `${what}: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms${last}`,
   );
 }
 
@@ -156,14 +157,11 @@ export function blockedError(): SkerryError {
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details }));
 }
 
-/** The error for an operation that is not sent, because too many others are queued in this client. */
-export function overloadedError(
-  limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs',
-  waitMs: number,
-): SkerryError {
+/** The error for a call that is not started, because too many others are queued. */
+export function overloadedError(limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMsMax'): SkerryError {
   const message =
-    limit !== 'waitingMarginMs'
-      ? 'too many operations are queued in this client; await some of them'
-      : `the operations queued in this client would take ${Math.ceil(waitMs)} ms; await some of them`;
+    limit === 'waitingMsMax'
+      ? 'calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later'
+      : 'too many operations are queued in this client; await some of them';
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit } }));
 }

@@ -74,7 +74,10 @@ export class Router implements SuspendingRouter {
     this.#keyspace = keyspace;
     this.#port = port;
     this.#runtime = runtime;
-    this.#load = new LoadControl(limits.inFlightOps);
+    this.#load = new LoadControl(limits.inFlightOps, {
+      nowMs: () => runtime.nowMs(),
+      nextTurn: (fn) => port.nextTurn(fn),
+    });
     this.stores = new StoreChoice(port);
     this.#stranded = new StrandedOperations(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
@@ -82,6 +85,10 @@ export class Router implements SuspendingRouter {
       start: (operation: Operation) => this.#start(operation),
       fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
       reject: (operation: Operation, error: SkerryError) => this.#rejectRetryable(operation, error),
+      shed: (operation: Operation) => {
+        this.refuse(operation.reject);
+        this.#finish(operation);
+      },
     };
     this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, limits);
     const admissionControl = this.#admissionControl;
@@ -95,7 +102,6 @@ export class Router implements SuspendingRouter {
     );
     this.#idempotentPolicy = idempotentPolicy((operation) => admissionControl.leave(operation));
     this.#writePolicy = new WritePolicy({
-      runtime,
       admissionControl,
       writes: this.#writes,
       load: this.#load,
@@ -123,9 +129,19 @@ export class Router implements SuspendingRouter {
     };
   }
 
+  /** Whether a new call may submit its operations. If not, it must be refused. */
+  admits(timeoutMs: number): boolean {
+    return this.#closedError !== null || this.#admissionControl.admits(timeoutMs);
+  }
+
+  /** Fails a call with CLIENT_OVERLOADED on the next tick. */
+  refuse(reject: Operation['reject']): void {
+    this.#load.shedder.refuse(reject);
+  }
+
   /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
   submit(operation: Operation): void {
-    if (operation.lane !== 'queued' && this.#closedError === null) {
+    if (operation.lane !== 'queued' && operation.lane !== 'continued' && this.#closedError === null) {
       this.#admissionControl.add(operation);
       this.#start(operation);
       return;
@@ -255,7 +271,8 @@ export class Router implements SuspendingRouter {
       this.#admissionControl.admitQueued();
       return;
     }
-    if (error !== undefined) write.reject(error);
+    if (error === undefined) this.#load.recordCompleted(write);
+    else write.reject(error);
     this.#finish(write);
   }
 
@@ -297,7 +314,7 @@ export class Router implements SuspendingRouter {
       }
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
-        this.#load.recordServed(operation, this.#runtime.nowMs());
+        this.#load.recordServed(operation, this.#admissionControl.admission, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
         this.#policyFor(operation).attemptSucceeded(operation);
         this.#finish(operation);

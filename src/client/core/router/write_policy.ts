@@ -1,4 +1,3 @@
-import type { Runtime } from '../../../base/runtime.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { WireResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
@@ -14,7 +13,6 @@ import { WriteRun } from './write_run.js';
 
 /** The parts of the router that the write policy uses. */
 interface WritePolicyContext {
-  readonly runtime: Pick<Runtime, 'nowMs'>;
   readonly writes: SessionWrites;
   readonly admissionControl: AdmissionControl;
   readonly load: LoadControl;
@@ -124,14 +122,13 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
 
   /** Completes the batched writes for which the store has returned an outcome. */
   #completeBatchedWrites({ batchedWrites, outcomes }: AttemptRun): void {
-    const nowMs = this.#context.runtime.nowMs();
     for (const [at, outcome] of outcomes.entries()) {
       const batched = batchedWrites[at];
       if (batched === undefined || batched.done) continue;
       batched.isBatched = false;
       if ('applied' in outcome) batched.resolve(outcome);
       else batched.reject(finalError(batched, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
-      this.#context.load.waiting.recordResponse(nowMs);
+      this.#context.load.recordCompleted(batched);
       this.#context.finish(batched);
     }
   }

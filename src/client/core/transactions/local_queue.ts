@@ -3,11 +3,21 @@ import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { Claim, WaitQueue } from '../../../model/wait_queue.js';
 import { Signals } from '../abort_signals.js';
 import { abortedError, closedError, SkerryError } from '../../errors.js';
-import { localQueueCheckMs, localHoldMsMax, waitingTransactionsMax } from '../../limits.js';
+import { localQueueCheckMs, localHoldMsMax, waitingForKeyMin, waitingTransactionsMax } from '../../limits.js';
+import { LoadShedder } from '../load/load_shedder.js';
 import type { BatchContext } from '../router/batch.js';
+
+/** The transactions that wait for one key. Each key is shed by itself, so that a hot one harms no other. */
+interface KeyLoad {
+  readonly name: string;
+  readonly shedder: LoadShedder;
+  waiting: number;
+}
 
 interface Waiter {
   readonly claim: Claim;
+  readonly load: KeyLoad;
+  readonly queuedMs: number;
   readonly deadlineMs: number;
   readonly reject: (error: SkerryError) => void;
   detach: (() => void) | null;
@@ -19,6 +29,8 @@ interface Waiter {
  *
  * A claim expires after localHoldMsMax if others are waiting, unless it is extended. A callback that waits
  * for another transaction on the same key therefore causes a conflict, not a deadlock.
+ *
+ * An overloaded key sheds transactions, which would otherwise get their claims just before their deadlines.
  */
 export class LocalQueue {
   readonly #runtime: Runtime;
@@ -29,9 +41,13 @@ export class LocalQueue {
   readonly #signals = new Signals<Waiter>((waiter, cause) => this.#fail(waiter, abortedError(cause)));
   /** Runs only while there are waiters. */
   #timer: TimerHandle | null = null;
+  readonly #shedsLoad: boolean;
+  /** Only keys with waiters are listed. */
+  readonly #loads = new Map<string, KeyLoad>();
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, shedsLoad: boolean) {
     this.#runtime = runtime;
+    this.#shedsLoad = shedsLoad;
   }
 
   /** Returns a claim if no waiting is needed, and otherwise null. */
@@ -51,20 +67,37 @@ export class LocalQueue {
         const message = `${waitingTransactionsMax} transactions of this client are waiting for keys: retry later`;
         throw new SkerryError('CLIENT_OVERLOADED', message, { retryable: true });
       }
-      const begin = (): void => {
-        this.#forget(waiter);
-        this.#holdDeadlines.set(waiter.claim, this.#runtime.nowMs() + localHoldMsMax);
-        resolve(waiter.claim);
-      };
-      const waiter: Waiter = { claim: new Claim(footprint, begin), deadlineMs, reject, detach: null };
-      if (this.#queue.add(waiter.claim)) {
-        begin();
+      const granted = this.tryEnter(footprint);
+      if (granted !== null) {
+        resolve(granted);
         return;
       }
+      const load = this.#findLoad(footprint);
+      const queuedMs = this.#runtime.nowMs();
+      if (this.#shedsLoad && !load.shedder.admits(deadlineMs - queuedMs, load.waiting)) {
+        load.shedder.refuse(reject);
+        return;
+      }
+      const claim = new Claim(footprint, () => {
+        load.shedder.recordServed();
+        this.#forget(waiter);
+        this.#holdDeadlines.set(claim, this.#runtime.nowMs() + localHoldMsMax);
+        resolve(claim);
+      });
+      const waiter: Waiter = { claim, load, queuedMs, deadlineMs, reject, detach: null };
+      this.#queue.add(claim);
       this.#waiters.add(waiter);
+      if (load.waiting++ === 0) this.#loads.set(load.name, load);
       if (signal !== undefined) this.#signals.register(waiter, signal);
       this.#timer ??= this.#runtime.every(localQueueCheckMs, () => this.#checkTimes());
     });
+  }
+
+  /** Returns the load of the key with the most readers. Transactions that conflict in ranges share one. */
+  #findLoad({ reads, writes }: Footprint): KeyLoad {
+    let name = '';
+    for (const key of [...reads, ...writes]) if (this.readers(key) > this.readers(name)) name = key;
+    return this.#loads.get(name) ?? { name, shedder: new LoadShedder(this.#runtime, waitingForKeyMin), waiting: 0 };
   }
 
   extend(claim: Claim, untilMs: number): void {
@@ -88,19 +121,34 @@ export class LocalQueue {
 
   #checkTimes(): void {
     const nowMs = this.#runtime.nowMs();
-    for (const waiter of this.#waiters) if (waiter.deadlineMs <= nowMs) this.#fail(waiter, contentionError());
+    for (const waiter of this.#waiters) {
+      const { load, queuedMs, deadlineMs } = waiter;
+      if (deadlineMs <= nowMs) {
+        load.shedder.recordDropped();
+        this.#fail(waiter, contentionError());
+      } else if (load.shedder.hasWaitedTooLong(deadlineMs - queuedMs, nowMs - queuedMs, load.waiting)) {
+        this.#remove(waiter);
+        load.shedder.refuse(waiter.reject);
+      }
+    }
     for (const [claim, deadlineMs] of this.#holdDeadlines) if (deadlineMs <= nowMs) this.leave(claim);
   }
 
   #fail(waiter: Waiter, error: SkerryError): void {
+    this.#remove(waiter);
+    waiter.reject(error);
+  }
+
+  #remove(waiter: Waiter): void {
     this.#forget(waiter);
     this.#queue.release(waiter.claim);
-    waiter.reject(error);
   }
 
   #forget(waiter: Waiter): void {
     waiter.detach?.();
-    if (!this.#waiters.delete(waiter) || this.#waiters.size > 0) return;
+    if (!this.#waiters.delete(waiter)) return;
+    if (--waiter.load.waiting === 0) this.#loads.delete(waiter.load.name);
+    if (this.#waiters.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
   }

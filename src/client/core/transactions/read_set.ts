@@ -6,6 +6,7 @@ import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
 import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../../limits.js';
 import { type BatchContext, batchGet, toBatchItem } from '../router/batch.js';
+import type { Lane } from '../router/operation.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import { type PrefixedSpan, toFootprintRange } from './commit_plan.js';
 import { CountedRange, type RangeRead } from './range_reads.js';
@@ -102,6 +103,17 @@ export class ReadSet {
   }
 
   /**
+   * The lane of the transaction's next request. After its first response it goes ahead of new calls, or many
+   * concurrent transactions would all read and none would commit. The writes that the client made before the
+   * transaction have left the queue by then, so they are not overtaken.
+   */
+  get lane(): Lane {
+    const { lane } = this.#context;
+    const hasReadRange = this.ranges.length > 0 && this.roundTrips > 0 && !this.hasAssumedRows;
+    return lane === 'queued' && hasReadRange ? 'continued' : lane;
+  }
+
+  /**
    * Removes the keys of `checks` from the read set if all of `failed` can never pass again, because their
    * keys have had later revisions. That result holds whatever happens to the keys, so it needs no validation.
    */
@@ -161,6 +173,7 @@ export class ReadSet {
     const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#context.core.findCommonShard(keys);
     const local = keys.length === 1 || shard !== null ? readOwnStore(this.#context.core, keys) : null;
     const { rows, stamps } = local ?? (await fetchRows(this.#context, keys));
+    if (local === null && this.#context.lane === 'queued') this.#context.lane = 'continued';
     const isWhole = (): boolean => rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0) <= scanBytesMax;
     const isSnapshot =
       keys.length === 1 || (shard !== null && isWhole() && this.#context.core.findCommonShard(keys) === shard);

@@ -66,6 +66,8 @@ interface Progress extends CallbackHistory {
   turn: RetryTurn | null;
   /** The number of attempts that failed although they had a local claim from their start. */
   remoteConflicts: number;
+  /** The lane of its requests while it has no reservation. */
+  lane: 'queued' | 'continued';
   /** The counts of the first attempt, until the second has used them. */
   counts: readonly CountedRange[];
 }
@@ -89,7 +91,7 @@ export class TransactionRunner {
 
   constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
-    this.#local = new LocalQueue(core.runtime);
+    this.#local = new LocalQueue(core.runtime, core.shedsLoad);
     this.turns = new RetryTurns(core, this.#local);
     this.#callbacks = new RunningCallbacks(core.runtime);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
@@ -112,6 +114,7 @@ export class TransactionRunner {
       reservation: null,
       turn,
       remoteConflicts: 0,
+      lane: 'queued',
       counts: [],
       selfConflict: null,
     };
@@ -122,7 +125,7 @@ export class TransactionRunner {
         if (progress.turn === null) await this.#waitForKeys(progress, request);
         const hadClaim = progress.claim !== null;
         // The writes that wait for a reservation may fill the client's queues.
-        const lane = (progress.turn ?? progress).reservation === null ? 'queued' : 'direct';
+        const lane = (progress.turn ?? progress).reservation === null ? progress.lane : 'direct';
         const context: BatchContext = { ...request.context, lane };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const beganMs = runtime.nowMs();
@@ -132,6 +135,7 @@ export class TransactionRunner {
         const committed = await this.#attempt(transaction, progress, request, context);
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
+        if (transaction.reads.lane === 'continued') progress.lane = 'continued';
         if (counts.some(({ hasChanged }) => hasChanged)) {
           // The count changed before this transaction had its claim, so it keeps the claim and counts again.
           this.#policy?.pauseCountReuse();
@@ -192,6 +196,7 @@ export class TransactionRunner {
     const commit = (write: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
       const { mutations = [], checks = reads.checks(), report, after } = write;
       const merged = { mutations, checks, report, after, ranges: reads.ranges, reservation, allowUnlockedRanges };
+      context.lane = reads.lane;
       return commitAtomically(
         isLargeCommit(merged) ? context : withRequestTimeout(context, request.requestTimeoutMs),
         merged,

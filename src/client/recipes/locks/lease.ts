@@ -33,7 +33,7 @@ interface LeasedEntry {
   isOutdated?: boolean;
 }
 
-/** Takes the revision of a write, or null if it has failed. `unconfirmed` is what it may have stored anyway. */
+/** Takes the revision of a write, or null if it failed. `unconfirmed` is what it may have stored anyway. */
 export type EndLeaseWrite = (revision: number | null, unconfirmed?: Fingerprints) => void;
 
 /** The leases that a client keeps alive. They are released when it closes. */
@@ -420,7 +420,7 @@ export async function renewEntry(
 /** Deletes a leased entry. Returns false if it no longer has its revision. @throws SkerryError */
 export async function releaseEntry(client: KeyspaceClient, entry: Check, options: OperationOptions): Promise<boolean> {
   // A release must not overtake the writes that were made under the lock.
-  return (await client.write({ checks: [entry], mutations: [{ type: 'delete', key: entry.key }] }, options)).ok;
+  return (await client.release({ checks: [entry], mutations: [{ type: 'delete', key: entry.key }] }, options)).ok;
 }
 
 const never: ClockReading = { nowMs: Infinity, wallMs: Infinity };

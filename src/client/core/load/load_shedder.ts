@@ -1,0 +1,163 @@
+import type { Runtime } from '../../../base/runtime.js';
+import type { SkerryError } from '../../errors.js';
+import * as limits from '../../limits.js';
+import { overloadedError } from '../router/operation_errors.js';
+
+type Reject = (error: SkerryError) => void;
+
+/**
+ * The rule for every queue of waiting work: the operations of a client, the transactions for one key, and the
+ * calls of a gateway. The Go and Python clients implement the same rule.
+ *
+ * A queue normally accepts every call, so that it absorbs bursts and stalls. For a call with a given timeout,
+ * it is **overloaded** if both of these hold:
+ *
+ * - The number of unserved calls has been reaching new highs for a fifth of that timeout. A call is unserved
+ *   if it is pending, was refused or has timed out. A burst reaches its high at once, and callers that await
+ *   their calls never exceed their own number. A flood that saturates the process counts sooner.
+ * - Serving all those calls would take a fifth of that timeout too.
+ *
+ * An overloaded queue is kept short, because a longer one adds latency and no throughput. It refuses a call
+ * that would wait for longer than waitingMsMax, and drops one that has waited several times as long.
+ *
+ * Time is divided into intervals, which end when a call is served. A stall such as an election is therefore
+ * a single interval, unless many calls fail during it.
+ */
+export class LoadShedder {
+  readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
+  /** This many calls may always wait, so that the server is never idle. */
+  readonly #waitingMin: number;
+  /** The calls that were refused or have timed out since the last period of growth ended. */
+  #dropped = 0;
+  /** The number of unserved calls at the last arrival, and its high now and at the start of the interval. */
+  #unserved = 0;
+  #high = 0;
+  #earlierHigh = 0;
+  #lastArrivalMs = -Infinity;
+  #intervalStartMs = -Infinity;
+  #servedInInterval = 0;
+  #droppedInInterval = 0;
+  #servedPerMs = 0;
+  /** The length of the period of growth, or null without one, and the time since its last growth. */
+  #growthMs: number | null = null;
+  #calmMs = 0;
+  #growthIntervals = 0;
+  /** The refusals of this turn of the event loop, and the longest timeout among those of new calls. */
+  #refused: Reject[] = [];
+  #refusedTimeoutMs = -Infinity;
+  /** While refusals are being delivered, the number of them that no call has followed yet. */
+  #retriesExpected = 0;
+
+  constructor(runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>, waitingMin: number) {
+    this.#runtime = runtime;
+    this.#waitingMin = waitingMin;
+  }
+
+  /**
+   * Returns false if refuse() must be called for a new call. `waiting` calls are queued, and `running` ones
+   * have left the queue. It may be asked twice for a call, and need not be asked while nothing is congested.
+   */
+  admits(timeoutMs: number, waiting: number, running = 0): boolean {
+    if (this.#retriesExpected > 0 && this.#dropped > 0) {
+      // Otherwise a fixed number of callers that retry at once would keep the overload going.
+      this.#retriesExpected--;
+      this.#dropped--;
+    }
+    // The queue hardly changes during a turn, and even reading the clock would double the cost of a refusal.
+    if (timeoutMs <= this.#refusedTimeoutMs) return false;
+    const nowMs = this.#runtime.nowMs();
+    if (nowMs - this.#lastArrivalMs > limits.overloadGapMs) {
+      // The high of an earlier load would hide the growth of this one.
+      this.#dropped = this.#high = this.#earlierHigh = 0;
+      this.#growthMs = null;
+    }
+    this.#lastArrivalMs = nowMs;
+    this.#unserved = waiting + running + this.#dropped;
+    if (this.#unserved > this.#high) this.#high = this.#unserved;
+    const isFull = this.#isOverloaded(timeoutMs, waiting) && waiting > this.#servedPerMs * allowedWaitMs(timeoutMs);
+    if (isFull) this.#refusedTimeoutMs = timeoutMs;
+    return !isFull;
+  }
+
+  /** Whether a call must be dropped from the queue. `timeoutMs` is the time that it had when it joined. */
+  hasWaitedTooLong(timeoutMs: number, waitedMs: number, waiting: number): boolean {
+    return this.#isOverloaded(timeoutMs, waiting) && waitedMs > limits.waitingDropFactor * allowedWaitMs(timeoutMs);
+  }
+
+  /**
+   * Fails a call on the next tick, so that a caller that retries immediately cannot block the event loop.
+   */
+  refuse(reject: Reject): void {
+    this.#dropped++;
+    if (this.#refused.push(reject) > 1) return;
+    this.#runtime.nextTurn(() => this.#deliverRefusals());
+    // The promise callbacks of the refused callers run between the two.
+    this.#runtime.nextTurn(() => (this.#retriesExpected = 0));
+  }
+
+  recordServed(): void {
+    this.#servedInInterval++;
+    this.#endIntervalIfDue();
+  }
+
+  /** Records a call that has timed out or was rejected for another limit. */
+  recordDropped(): void {
+    this.#dropped++;
+    this.#countDrops(1);
+  }
+
+  #countDrops(count: number): void {
+    this.#droppedInInterval += count;
+    if (this.#droppedInInterval >= limits.overloadDropsMin) this.#endIntervalIfDue();
+  }
+
+  #isOverloaded(timeoutMs: number, waiting: number): boolean {
+    if (this.#growthMs === null || waiting < this.#waitingMin) return false;
+    const sustainedMs = timeoutMs * limits.overloadTimeoutShare;
+    if (this.#unserved <= this.#servedPerMs * sustainedMs) return false;
+    const floodCalls = limits.flood.calls * Math.max(1, timeoutMs / limits.timeoutMsDefault);
+    return (
+      this.#growthMs > sustainedMs || (this.#growthIntervals >= limits.flood.intervals && this.#unserved > floodCalls)
+    );
+  }
+
+  #deliverRefusals(): void {
+    const refused = this.#refused;
+    this.#refused = [];
+    if (this.#refusedTimeoutMs > -Infinity) this.#lastArrivalMs = this.#runtime.nowMs();
+    this.#refusedTimeoutMs = -Infinity;
+    this.#countDrops(refused.length);
+    this.#retriesExpected = refused.length;
+    let error: SkerryError | undefined;
+    for (const [at, reject] of refused.entries()) {
+      if (error === undefined || at < limits.refusalErrorsMax) error = overloadedError('waitingMsMax');
+      reject(error);
+    }
+  }
+
+  #endIntervalIfDue(): void {
+    const nowMs = this.#runtime.nowMs();
+    const elapsedMs = nowMs - this.#intervalStartMs;
+    if (elapsedMs < limits.overloadIntervalMs) return;
+    const kept = 0.5 ** (elapsedMs / limits.serviceRateHalfLifeMs);
+    this.#servedPerMs = kept * this.#servedPerMs + ((1 - kept) * this.#servedInInterval) / elapsedMs;
+    if (this.#high - this.#earlierHigh > this.#servedInInterval * limits.overloadGrowthShareMin) {
+      // A long interval may be a stall, but also a process whose callers leave it no time to read responses.
+      const addedMs = this.#calmMs + Math.min(elapsedMs, limits.overloadGapMs);
+      this.#growthIntervals = this.#growthMs === null ? 1 : this.#growthIntervals + 1;
+      this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + addedMs;
+      this.#calmMs = 0;
+    } else if (this.#growthMs !== null && (this.#calmMs += elapsedMs) > limits.overloadGapMs) {
+      this.#growthMs = null;
+      this.#high = Math.max(0, this.#high - this.#dropped);
+      this.#dropped = 0;
+    }
+    this.#earlierHigh = this.#high;
+    this.#intervalStartMs = nowMs;
+    this.#servedInInterval = this.#droppedInInterval = 0;
+  }
+}
+
+function allowedWaitMs(timeoutMs: number): number {
+  return Math.min(limits.waitingMsMax, timeoutMs * limits.waitingShareMax);
+}
