@@ -4,26 +4,32 @@ import { type handleUnaryCall, Metadata } from '@grpc/grpc-js';
 import { within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError } from '../../client/errors.js';
+import { timeoutMsDefault } from '../../client/limits.js';
 import { type GatewayServer, GatewayService } from '../../gen/skerry/gateway/v1/gateway.js';
 import { gatewayRequestBounds } from '../../net/transport/limits.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';
 import { consume } from './consumer_stream.js';
 import { changes, watch } from './feeds.js';
-import { GatewayCall, type GatewayOptions, type GrpcCall } from './gateway_call.js';
+import { findTimeLeftMs, GatewayCall, type GatewayOptions, type GrpcCall } from './gateway_call.js';
 import { resolveTransaction } from './idempotency.js';
 import { KeyspacePool } from './keyspace_pool.js';
 import { releaseLease, renewLease } from './leases.js';
-import { closeGraceMs, openStreamsMax } from './limits.js';
+import { closeGraceMs, openStreamsMax, transactionWeight } from './limits.js';
 import { getLock, watchLock } from './lock_holders.js';
 import { holdLock } from './lock_stream.js';
 import { countMessages, enqueue } from './queues.js';
 import { count, get, getMany, range } from './reads.js';
 import { ResponseStream } from './response_stream.js';
+import { StartQueue } from './start_queue.js';
 import { runTransaction } from './transaction_stream.js';
 import { deleteKey, deleteRange, increment, put, write } from './writes.js';
 
-type ServedCall = GrpcCall & EventEmitter & { sendMetadata(headers: Metadata): void };
+type Serve = (call: GatewayCall) => Promise<void>;
+type ServedCall = GrpcCall & EventEmitter & { readonly cancelled: boolean; sendMetadata(headers: Metadata): void };
+
+/** The weight of a call that starts at once, because it keeps or ends earlier work, or is a long stream. */
+const unqueued = 0;
 
 const clusterIdKey = 'skerry-cluster-id';
 const cancelledError = new SkerryError('ABORTED', 'the caller cancelled the call');
@@ -39,12 +45,14 @@ export class Gateway {
   readonly #streamsMax: number;
   readonly #running = new Set<Promise<void>>();
   readonly #streams = new Set<GatewayCall>();
+  readonly #starts: StartQueue;
   readonly #headers = new Metadata();
   #isClosing = false;
 
   constructor(options: GatewayOptions, streamsMax = openStreamsMax) {
     this.#options = options;
     this.#streamsMax = streamsMax;
+    this.#starts = new StartQueue(options.runtime);
     this.#headers.set(clusterIdKey, String(options.clusterId));
     this.#pool = new KeyspacePool(() => ({ ...options.cluster(), runtime: options.runtime }));
     const implementation: GatewayServer = {
@@ -53,21 +61,22 @@ export class Gateway {
       put: this.#unary('write', put),
       delete: this.#unary('write', deleteKey),
       increment: this.#unary('write', increment),
-      write: this.#unary('write', write),
+      write: this.#unary('write', write, transactionWeight),
       getMany: this.#unary('read', getMany),
       count: this.#unary('read', count),
       deleteRange: this.#unary('write', deleteRange),
-      resolveTransaction: this.#unary('write', resolveTransaction),
-      enqueue: this.#unary('write', enqueue),
+      resolveTransaction: this.#unary('write', resolveTransaction, unqueued),
+      enqueue: this.#unary('write', enqueue, transactionWeight),
       countMessages: this.#unary('read', countMessages),
-      renewLease: this.#unary('write', renewLease),
-      releaseLease: this.#unary('write', releaseLease),
+      renewLease: this.#unary('write', renewLease, unqueued),
+      releaseLease: this.#unary('write', releaseLease, unqueued),
       getLock: this.#unary('read', getLock),
       watch: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(watch(call, stream, grpc.request))),
       changes: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(changes(call, stream, grpc.request))),
       watchLock: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(watchLock(call, stream, grpc.request))),
       lock: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(holdLock(call, stream, grpc))),
-      transaction: (grpc) => this.#stream(grpc, (call, stream) => runTransaction(call, stream, grpc)),
+      transaction: (grpc) =>
+        this.#stream(grpc, (call, stream) => runTransaction(call, stream, grpc), transactionWeight),
       consume: (grpc) => this.#stream(grpc, (call, stream) => consume(call, stream, grpc)),
     };
     this.service = { definition: GatewayService, implementation, bounds: gatewayRequestBounds };
@@ -76,6 +85,7 @@ export class Gateway {
   /** Rejects new calls, ends the streams, and waits briefly for the unary calls. */
   async close(): Promise<void> {
     this.#isClosing = true;
+    this.#starts.refuseAll(stoppingError);
     for (const call of this.#streams) call.abort(stoppingError);
     await within(this.#options.runtime, closeGraceMs, Promise.all(this.#running));
     await this.#pool.close();
@@ -84,10 +94,12 @@ export class Gateway {
   #unary<Request, Response>(
     kind: 'read' | 'write',
     handle: (call: GatewayCall, request: Request) => Promise<Response>,
+    weight = 1,
   ): handleUnaryCall<Request, Response> {
     return (grpc, respond) =>
-      this.#run(
+      this.#enter(
         grpc,
+        weight,
         async (call) => {
           const response = await handle(call, grpc.request);
           grpc.sendMetadata(this.#headers);
@@ -97,7 +109,11 @@ export class Gateway {
       );
   }
 
-  #stream(grpc: ServedCall & Writable, respond: (call: GatewayCall, stream: ResponseStream) => Promise<void>): void {
+  #stream(
+    grpc: ServedCall & Writable,
+    respond: (call: GatewayCall, stream: ResponseStream) => Promise<void>,
+    weight = unqueued,
+  ): void {
     let mayHaveWritten = false;
     const serve = async (call: GatewayCall): Promise<void> => {
       if (this.#streams.size >= this.#streamsMax) {
@@ -124,16 +140,29 @@ export class Gateway {
       }
     };
     // grpc-js takes an error event as the status of the stream.
-    this.#run(grpc, serve, (error) => grpc.emit('error', toCallStatus(error, mayHaveWritten)));
+    this.#enter(grpc, weight, serve, (error) => grpc.emit('error', toCallStatus(error, mayHaveWritten)));
   }
 
-  #run(grpc: ServedCall, serve: (call: GatewayCall) => Promise<void>, fail: (error: SkerryError) => void): void {
+  #enter(grpc: ServedCall, weight: number, serve: Serve, fail: (error: SkerryError) => void): void {
     const rejection = this.#isClosing ? stoppingError : this.#checkCluster(grpc);
     if (rejection !== null) {
       fail(rejection);
       return;
     }
-    const call = new GatewayCall(this.#options, this.#pool, grpc);
+    const arrivedMs = this.#options.runtime.nowMs();
+    const start = (): void => this.#run(grpc, arrivedMs, serve, fail);
+    if (weight === unqueued) {
+      start();
+      return;
+    }
+    const leftMs = findTimeLeftMs(grpc);
+    const timeoutMs = leftMs === Infinity ? timeoutMsDefault : leftMs;
+    this.#starts.enter({ weight, arrivedMs, timeoutMs, start, refuse: fail });
+  }
+
+  #run(grpc: ServedCall, arrivedMs: number, serve: Serve, fail: (error: SkerryError) => void): void {
+    if (grpc.cancelled) return;
+    const call = new GatewayCall(this.#options, this.#pool, grpc, arrivedMs);
     const cancel = (): void => call.abort(cancelledError);
     grpc.once('cancelled', cancel);
     const running = serve(call)

@@ -37,6 +37,12 @@ const revealingCodes: ReadonlySet<SkerryErrorCode> = new Set([
   'PERMISSION_DENIED',
 ]);
 
+/** The time until the deadline of a call, or Infinity. */
+export function findTimeLeftMs(grpc: GrpcCall): number {
+  // grpc-js derives the deadline from the machine's wall clock, which may differ from the cluster time.
+  return Number(grpc.getDeadline()) - realWallMs();
+}
+
 /** One call of the service: its caller, its keyspace, its deadline and its cancellation. */
 export class GatewayCall {
   /**
@@ -56,17 +62,16 @@ export class GatewayCall {
   #keyspace = { id: 0, name: '' };
   #pooled: PooledKeyspace | null = null;
 
-  constructor(options: GatewayOptions, pool: KeyspacePool, grpc: GrpcCall) {
+  constructor(options: GatewayOptions, pool: KeyspacePool, grpc: GrpcCall, arrivedMs: number) {
     this.#options = options;
     this.#pool = pool;
     this.#grpc = grpc;
     this.#token = parseBearerToken(grpc.metadata.get(authorizationKey)[0]?.toString() ?? '');
     const tokenHash = this.#token === null ? null : hashToken(this.#token);
     this.#caller = new FrontendCaller(options.admit, { identity: getCallIdentity(grpc), tokenHash });
-    // grpc-js derives the deadline from the machine's wall clock, which may differ from the cluster time.
-    const leftMs = Number(grpc.getDeadline()) - realWallMs();
-    this.#startMs = options.runtime.nowMs();
-    this.#endMs = this.#startMs + leftMs - Math.min(deadlineMarginMs, leftMs * deadlineMarginShare);
+    const leftMs = findTimeLeftMs(grpc);
+    this.#startMs = arrivedMs;
+    this.#endMs = options.runtime.nowMs() + leftMs - Math.min(deadlineMarginMs, leftMs * deadlineMarginShare);
   }
 
   /** Fires when the call is cancelled or must end. Its reason is the error for the caller. */
@@ -101,9 +106,9 @@ export class GatewayCall {
     return { deadline: new Date(this.#options.runtime.wallMs() + timeoutMs), signal };
   }
 
-  /** Moves the deadline to this long from now, unless it is earlier. */
+  /** Moves the deadline to this long after the arrival of the call, unless it is earlier. */
   limitTime(timeoutMs: number): void {
-    this.#endMs = Math.min(this.#endMs, this.#options.runtime.nowMs() + timeoutMs);
+    this.#endMs = Math.min(this.#endMs, this.#startMs + timeoutMs);
   }
 
   get #operationEndMs(): number {

@@ -4,6 +4,14 @@
 export const openKeyspacesMax: number = 1_024;
 /** The open watches, change feeds, locks, transactions and consumers of one store. */
 export const openStreamsMax: number = 100_000;
+/**
+ * The calls that start in one turn of the event loop (start_queue.ts). A transaction counts as several,
+ * because it takes several times the work.
+ */
+export const startsPerTurnMax = 64;
+export const transactionWeight = 4;
+/** The calls that may wait for their start. */
+export const waitingCallsMax = 100_000;
 /** How long a stream waits for the routes of its keyspace, before it sends its caller to another store. */
 export const streamOpenMs = 5_000;
 /** The shortest and the longest interval of heartbeats. */

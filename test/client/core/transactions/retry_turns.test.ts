@@ -72,7 +72,7 @@ function throughGateway(reader: Kv<number>, peer: 'go' | 'python'): Attempt {
     });
     // The Go client chooses a store for each write, and the Python client stays with one.
     const pool = must(pools[peer === 'go' ? Math.floor(runtime.random() * pools.length) : 0], 'a pool');
-    const call = new GatewayCall(gateway, pool, grpc);
+    const call = new GatewayCall(gateway, pool, grpc, runtime.nowMs());
     return (await write(call, request).finally(() => call.finish())).applied;
   };
 }

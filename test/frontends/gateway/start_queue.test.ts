@@ -1,0 +1,70 @@
+import t from 'tap';
+import type { Runtime } from '../../../src/base/runtime.js';
+import { closedError, type SkerryError } from '../../../src/client/errors.js';
+import { waitingMsMax } from '../../../src/client/limits.js';
+import { startsPerTurnMax, transactionWeight, waitingCallsMax } from '../../../src/frontends/gateway/limits.js';
+import { StartQueue } from '../../../src/frontends/gateway/start_queue.js';
+
+const turnMs = 20;
+
+class World {
+  nowMs = 0;
+  readonly started: { readonly number: number; readonly waitedMs: number }[] = [];
+  readonly errors: SkerryError[] = [];
+  readonly #due: (() => void)[] = [];
+  readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'> = {
+    nowMs: () => this.nowMs,
+    nextTurn: (fn) => void this.#due.push(fn),
+  };
+  readonly queue = new StartQueue(this.#runtime);
+  #calls = 0;
+
+  arrive(count: number, weight = 1): void {
+    for (let at = 0; at < count; at++) {
+      const [number, arrivedMs] = [this.#calls++, this.nowMs];
+      const start = (): void => void this.started.push({ number, waitedMs: this.nowMs - arrivedMs });
+      this.queue.enter({ weight, arrivedMs, timeoutMs: 10_000, start, refuse: (error) => this.errors.push(error) });
+    }
+  }
+
+  turn(): void {
+    this.nowMs += turnMs;
+    for (const fn of this.#due.splice(0)) fn();
+  }
+}
+
+t.test('a burst of transactions starts in order, a few in each turn', async (t) => {
+  const world = new World();
+  const perTurn = startsPerTurnMax / transactionWeight;
+  world.arrive(400 * perTurn, transactionWeight);
+  t.equal(world.started.length, perTurn);
+  world.turn();
+  t.equal(world.started.length, 2 * perTurn);
+  for (let turn = 0; turn < 400; turn++) world.turn();
+  t.equal(world.started.length, 400 * perTurn);
+  t.ok(world.started.every(({ number }, at) => number === at));
+});
+
+t.test('under overload, every turn starts calls that have not waited long, and the rest are refused', async (t) => {
+  const world = new World();
+  for (let turn = 0; turn < 250; turn++) {
+    if (world.nowMs === 4_000) world.started.length = 0;
+    world.arrive(3 * startsPerTurnMax);
+    world.turn();
+  }
+  t.equal(world.started.length, (1_000 / turnMs) * startsPerTurnMax);
+  t.ok(world.started.every(({ waitedMs }) => waitedMs <= waitingMsMax + 2 * turnMs));
+  t.strictSame([...new Set(world.errors.map(({ code }) => code))], ['CLIENT_OVERLOADED']);
+});
+
+t.test('the queue is bounded, and a stopping store refuses the waiting calls', async (t) => {
+  const world = new World();
+  world.arrive(startsPerTurnMax + waitingCallsMax + 1);
+  t.strictSame(
+    world.errors.map(({ details }) => details['limit']),
+    ['gateway_calls'],
+  );
+  world.queue.refuseAll(closedError());
+  world.turn();
+  t.strictSame([world.started.length, world.errors.length], [startsPerTurnMax, waitingCallsMax + 1]);
+});
