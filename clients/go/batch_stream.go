@@ -27,12 +27,16 @@ type batchStream struct {
 	// queue has the operations that have not been sent, and sent has those that await a response.
 	queue    list.List
 	sent     map[uint64]*operation
+	shedder  loadShedder
 	lastID   uint64
 	isClosed bool
 }
 
+// shedFailure ends an operation that an overloaded stream has refused.
+var shedFailure = &failure{}
+
 func newBatchStream(conn *connection, clusterID, storeID uint64) *batchStream {
-	s := &batchStream{conn: conn, clusterID: clusterID, storeID: storeID}
+	s := &batchStream{conn: conn, clusterID: clusterID, storeID: storeID, shedder: loadShedder{waitingMin: waitingCallsMin}}
 	s.wake, s.sent = make(chan struct{}, 1), map[uint64]*operation{}
 	go s.receive()
 	go s.supervise()
@@ -46,7 +50,10 @@ func (s *batchStream) attempt(ctx context.Context, op *operation) *failure {
 		s.mutex.Unlock()
 		return &failure{kind: unreachable, message: context.Cause(s.conn.ctx).Error()}
 	}
-	op.queued = s.queue.PushBack(op)
+	if !s.enqueue(op) {
+		s.mutex.Unlock()
+		return shedFailure
+	}
 	isFirst := s.queue.Len() == 1
 	s.conn.calls.Add(1)
 	s.mutex.Unlock()
@@ -64,6 +71,37 @@ func (s *batchStream) attempt(ctx context.Context, op *operation) *failure {
 	return <-op.outcome
 }
 
+// enqueue returns false if the stream is too overloaded. The caller holds the mutex.
+func (s *batchStream) enqueue(op *operation) bool {
+	op.queuedAt = time.Time{}
+	if op.mayBeApplied {
+		// A retry goes first, because its shard remembers only a limited number of later writes.
+		op.queued = s.queue.PushFront(op)
+		return true
+	}
+	if s.queue.Len() >= waitingCallsMin {
+		op.queuedAt = time.Now()
+		if !s.shedder.admits(op.deadline.Sub(op.queuedAt), s.queue.Len(), len(s.sent), op.queuedAt) {
+			s.shedder.recordDropped(op.queuedAt)
+			return false
+		}
+	}
+	op.queued = s.queue.PushBack(op)
+	return true
+}
+
+// dropStale ends the first operations of an overloaded queue if they have waited too long.
+func (s *batchStream) dropStale(now time.Time) {
+	for s.queue.Len() > 0 {
+		op := s.queue.Front().Value.(*operation)
+		if op.queuedAt.IsZero() || !s.shedder.hasWaitedTooLong(op.deadline.Sub(op.queuedAt), now.Sub(op.queuedAt), s.queue.Len()) {
+			return
+		}
+		s.shedder.recordDropped(now)
+		s.complete(op, shedFailure)
+	}
+}
+
 func (s *batchStream) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
@@ -73,6 +111,9 @@ func (s *batchStream) wakeSender() {
 
 // withdraw ends an attempt without a response, unless it has already ended. The caller holds the mutex.
 func (s *batchStream) withdraw(op *operation, reason string) {
+	if op.queued != nil || op.id != 0 {
+		s.shedder.recordDropped(time.Now())
+	}
 	if op.queued != nil {
 		s.complete(op, &failure{kind: unreachable, message: reason})
 	} else if op.id != 0 {
@@ -117,11 +158,12 @@ func (s *batchStream) send(stream grpc.ClientStream) {
 func (s *batchStream) nextMessage(sizeHint int) []byte {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
+	now := time.Now()
+	s.dropStale(now)
 	count := min(s.queue.Len(), streamOpsMax-len(s.sent), batchOpsMax)
 	if count == 0 {
 		return nil
 	}
-	now := time.Now()
 	message := appendRequestHeader(make([]byte, 0, sizeHint), s.clusterID, s.storeID)
 	for ; count > 0 && len(message) < batchBytesTarget; count-- {
 		op := s.queue.Remove(s.queue.Front()).(*operation)
@@ -148,11 +190,17 @@ func (s *batchStream) receive() {
 func (s *batchStream) deliver(response []byte) error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	return forEachResult(response, func(id uint64, result field) {
+	served := 0
+	err := forEachResult(response, func(id uint64, result field) {
 		if op := s.sent[id]; op != nil {
-			s.complete(op, decodeResult(op, result))
+			f := decodeResult(op, result)
+			if s.complete(op, f); f == nil {
+				served++
+			}
 		}
 	})
+	s.shedder.recordServed(served, time.Now())
+	return err
 }
 
 // supervise ends the attempts that should wait no longer, so that an operation needs no timer of its own.

@@ -74,6 +74,7 @@ type Client struct {
 	// sessionRequest is full while a goroutine requests the session's id.
 	sessionRequest chan struct{}
 	pendingCalls   atomic.Int64
+	updates        keyCounts
 	// locks has a *Lock as a key for each lock that is held.
 	locks sync.Map
 	// leases has a *Lease as a key for each lease that is open.
@@ -92,7 +93,7 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	metadata := &callMetadata{token: config.Token}
 	options := []grpc.DialOption{grpc.WithTransportCredentials(transport), grpc.WithPerRPCCredentials(metadata)}
 	dialer := &dialer{append(options, config.DialOptions...), config.Dialer, config.Logger}
-	c := &Client{config: config, sessionRequest: make(chan struct{}, 1)}
+	c := &Client{config: config, sessionRequest: make(chan struct{}, 1), updates: keyCounts{counts: map[string]int{}}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.placement = newPlacement(c.ctx, config.Placement, dialer, metadata)
 	c.stores = storeSet{ctx: c.ctx, dialer: dialer, byID: map[uint64]*store{}}

@@ -144,12 +144,16 @@ func (c *Client) callGateway(ctx context.Context, method string, request, respon
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	return c.failOver(ctx, 0, func(_ *store, conn *connection) error {
+	attempt := func(_ *store, conn *connection) error {
 		// A store that is cut off from the others must not use up all the time.
 		ctx, cancel := context.WithTimeout(ctx, min(max(gatewayAttemptMin, time.Until(deadline)/2), gatewayAttemptMax))
 		defer cancel()
 		return conn.Invoke(ctx, gatewayService+method, request, response)
-	})
+	}
+	if method == "RenewLease" || method == "ReleaseLease" {
+		return c.failOver(ctx, 0, attempt)
+	}
+	return c.failOverGated(ctx, false, func(target *store, conn *connection, _ func(bool)) error { return attempt(target, conn) })
 }
 
 // followGateway passes the responses of a stream to receive, until that returns false. begin is called for each

@@ -46,6 +46,31 @@ const (
 	// receiveWindowBytes holds many responses, so that a store rarely waits for credit.
 	receiveWindowBytes = 4 << 20
 
+	// A queue is overloaded once it has been growing for one in overloadTimeoutDivisor parts of a call's timeout, by
+	// more than one in overloadGrowthDivisor served calls. The overload ends after overloadGap without growth.
+	overloadTimeoutDivisor = 5
+	overloadGrowthDivisor  = 32
+	overloadGap            = time.Second
+	// overloadInterval is how often the growth and the service rate are sampled.
+	overloadInterval    = 100 * time.Millisecond
+	serviceRateHalfLife = 250 * time.Millisecond
+	// While no call is served, overloadDropsMin must fail before that counts as growth.
+	overloadDropsMin = 16
+	// An overloaded queue of at least waitingCallsMin calls refuses one that would wait for waitingMax, or for one in
+	// waitingTimeoutDivisor parts of its timeout. It drops one that has waited waitingDropFactor times as long.
+	waitingCallsMin       = 64
+	waitingMax            = 100 * time.Millisecond
+	waitingTimeoutDivisor = 10
+	waitingDropFactor     = 5
+	// shedAttemptsMax bounds the stores that a refused call of the Gateway service tries.
+	shedAttemptsMax = 2
+	// The calls of the Gateway service that run at one store follow gateLatencyTarget, within these bounds.
+	gateCallsMin      = 64
+	gateCallsMax      = 4096
+	gateLatencyTarget = 500 * time.Millisecond
+	// contendedCallsMin replaces gateCallsMin for the updates of hot keys, which run one after another.
+	contendedCallsMin = 8
+
 	// The retry backoff grows from about one round trip to a small fraction of an election.
 	retryDelayFirst = 10 * time.Millisecond
 	retryDelayMax   = 250 * time.Millisecond

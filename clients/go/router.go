@@ -28,11 +28,13 @@ type operation struct {
 	// The route and the store of the current attempt.
 	route   *route
 	storeID uint64
-	// The batch stream's mutex guards the following three fields.
-	queued  *list.Element
-	id      uint64
-	sentAt  time.Time
-	outcome chan *failure
+	// The batch stream's mutex guards the following four fields.
+	queued *list.Element
+	id     uint64
+	sentAt time.Time
+	// queuedAt is set if the operation has joined a long queue.
+	queuedAt time.Time
+	outcome  chan *failure
 
 	// The result of a get and of a write.
 	entry   Entry
@@ -93,6 +95,11 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 		f := c.attempt(ctx, op, now)
 		if f == nil {
 			return nil
+		}
+		if f == shedFailure {
+			// A caller that retries at once must not take the CPU from the calls that were accepted.
+			sleep(ctx, c.ctx.Done(), retryDelayFirst)
+			return shedError()
 		}
 		rule := retryTable[f.kind]
 		if op.storeID == 0 {

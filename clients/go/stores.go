@@ -19,6 +19,8 @@ type store struct {
 	id          uint64
 	stream      atomic.Pointer[batchStream]
 	streamMutex sync.Mutex
+	// contendedGate has the updates that wait for another one of their key, so that a hot key harms no other.
+	gate, contendedGate *callGate
 }
 
 // openBatchStream returns the stream of the current connection.
@@ -84,7 +86,7 @@ func (s *storeSet) learn(stores []*kvpb.Store) {
 		}
 		if s.byID[named.StoreId] == nil && !isRemoved {
 			greet := func(c *connection) error { return c.greetStore(s.clusterID, named.StoreId) }
-			s.byID[named.StoreId] = &store{server: newServer(s.ctx, named.Address, s.dialer, greet), id: named.StoreId}
+			s.byID[named.StoreId] = &store{gate: newCallGate(gateCallsMin), contendedGate: newCallGate(contendedCallsMin), server: newServer(s.ctx, named.Address, s.dialer, greet), id: named.StoreId}
 		}
 	}
 }

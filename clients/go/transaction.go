@@ -107,7 +107,15 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	defer cancelRetries()
 	defer context.AfterFunc(c.ctx, cancel)()
 	t := &transaction{client: c, body: body, declared: declared}
-	if e, _ := c.failOver(ctx, 0, func(target *store, conn *connection) error { return t.runAt(ctx, target, conn) }); e != nil {
+	isContended := false
+	if declared != nil {
+		isContended = c.updates.add(declared, 1) > 1
+		defer c.updates.add(declared, -1)
+	}
+	run := func(target *store, conn *connection, leaveGate func(bool)) error {
+		return t.runAt(ctx, target, conn, leaveGate)
+	}
+	if e, _ := c.failOverGated(ctx, isContended, run); e != nil {
 		e.MayBeApplied = false
 		return e
 	}
@@ -115,7 +123,7 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 }
 
 // runAt runs attempts at one store. If it returns an error, nothing was written, and another store may be tried.
-func (t *transaction) runAt(ctx context.Context, target *store, conn *connection) error {
+func (t *transaction) runAt(ctx context.Context, target *store, conn *connection, leaveGate func(isServed bool)) error {
 	deadline, _ := ctx.Deadline()
 	left := time.Until(deadline)
 	begin := &gatewaypb.BeginTransaction{Keyspace: t.client.config.Keyspace, TransactionId: rand.Text(), HeartbeatMs: heartbeatMs}
@@ -139,6 +147,8 @@ func (t *transaction) runAt(ctx context.Context, target *store, conn *connection
 		}
 	}()
 	err = stream.receive(response)
+	// The function may take long, or make calls of its own. The store serves a transaction that has begun first.
+	leaveGate(err == nil)
 	for err == nil && response.GetAttempt() != nil {
 		response, err = t.attempt(ctx, newTx(t, stream, response.GetAttempt()))
 	}

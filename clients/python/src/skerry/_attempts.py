@@ -142,7 +142,7 @@ class Run:
         self.is_read_only = is_read_only
         self.stream: _Stream | None = None
         self._keys = keys
-        self._failover = Failover(gateway)
+        self._failover = Failover(gateway, is_refusable=True)
         self._id = ""
         self._last: Attempt | None = None
 
@@ -152,11 +152,16 @@ class Run:
             stream, first = last.stream, last.next
         else:
             await self.gateway.cluster.open(self.deadline)
-            stream, first = await self.gateway.cluster.tasks.run(self._open())
+            stream, first = await self.gateway.cluster.tasks.run(self._open_in_turn())
         reads = ReadSet(self.gateway.cluster, None if last is None else last.reads)
         reads.keys.update(self._keys)
         self._last = Attempt(self, stream, reads, first)
         return self._last
+
+    async def _open_in_turn(self) -> tuple[_Stream, pb.TransactionAttempt]:
+        """The function runs outside the gate, because it may take long or make calls of its own."""
+        async with self.gateway.gates.entered(self.deadline, self._keys):
+            return await self._open()
 
     async def _open(self) -> tuple[_Stream, pb.TransactionAttempt]:
         while now() < self.deadline:

@@ -3,7 +3,7 @@
 import math
 import random
 from collections.abc import AsyncGenerator
-from contextlib import closing
+from contextlib import closing, nullcontext
 from typing import TypeVar, cast
 
 import grpc
@@ -11,10 +11,12 @@ from google.protobuf.message import Message
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 
+from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds
 from skerry._cluster import Cluster
 from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
 from skerry._liveness import GuardedCall
+from skerry._load import SHED_LIMIT, CallGates
 from skerry._proto.gateway_pb2 import ChangesResponse, WatchLockResponse, WatchResponse
 from skerry._runtime import back_off, logger, now
 from skerry._store import Store
@@ -23,11 +25,14 @@ from skerry._transport import serialize
 Response = TypeVar("Response", bound=Message)
 StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse, WatchLockResponse)
 SERVICE = "/skerry.gateway.v1.Gateway/"
+# These calls keep or end earlier work, so they neither wait for others nor give up under overload.
+_URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "ResolveTransaction"})
 
 
 class Gateway:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
+        self.gates = CallGates()
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)
 
@@ -80,13 +85,17 @@ class Gateway:
         """
         deadline = now() + timeout
         await self.cluster.open(deadline)
-        call = self._call(method, request, deadline, is_write, each, is_repeatable)
-        return response_type.FromString(await self.cluster.tasks.run(call, is_write))
+
+        async def call() -> bytes:
+            async with nullcontext() if method in _URGENT_METHODS else self.gates.entered(deadline):
+                return await self._call(method, request, deadline, is_write, each, is_repeatable)
+
+        return response_type.FromString(await self.cluster.tasks.run(call(), is_write))
 
     async def _call(
         self, method: str, request: Message, deadline: float, is_write: bool, each: float, is_repeatable: bool
     ) -> bytes:
-        failover, may_be_applied = Failover(self), False
+        failover, may_be_applied = Failover(self, is_refusable=method not in _URGENT_METHODS), False
         while now() < deadline:
             try:
                 store = await failover.find_store(deadline)
@@ -119,7 +128,8 @@ class Gateway:
 class Failover:
     """The retries of one call or stream."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: Gateway, *, is_refusable: bool = False) -> None:
+        self._refusals_left = limits.SHED_ATTEMPTS_MAX if is_refusable else math.inf
         self.last_error: SkerryError | None = None
         self._gateway = gateway
         self._store: Store | None = None
@@ -151,6 +161,11 @@ class Failover:
             self._full.add(self._store.id)
             self._gateway.leave(self._store)
             return True
+        elif error.code == "CLIENT_OVERLOADED" and error.details.get("limit") == SHED_LIMIT:
+            # Retries would add to the overload.
+            self._refusals_left -= 1
+            if self._refusals_left == 0:
+                return False
         elif not (error.retryable or error.may_be_applied) or error.reason == "LOCK_HELD":
             return False
         logger.debug("retrying at another store after this failure: %s", error)

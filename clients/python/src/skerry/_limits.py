@@ -40,6 +40,32 @@ OPERATION_OVERHEAD_BYTES = 1024
 # What may be in flight to one store. It is below the 4,096 sequences that a shard keeps for a session.
 IN_FLIGHT_OPERATIONS_MAX = 2048
 IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
+# While a write with an unknown outcome is retried, no write to its shard may be numbered this much later.
+SESSION_SEQUENCES_MAX = 4096
+# A queue is overloaded once it has been growing for a share of a call's timeout, by more than a share of the
+# served calls. The overload ends after the gap without growth.
+OVERLOAD_TIMEOUT_SHARE = 1 / 5
+OVERLOAD_GROWTH_SHARE_MIN = 1 / 32
+OVERLOAD_GAP = 1.0
+# How often the growth and the service rate are sampled, and the half-life of old samples of the rate.
+OVERLOAD_INTERVAL = 0.1
+SERVICE_RATE_HALF_LIFE = 0.25
+# While no call is served, this many must fail before that counts as growth.
+OVERLOAD_DROPS_MIN = 16
+# An overloaded queue with the minimum of calls refuses one that would wait for WAITING_MAX, or for the share
+# of its timeout. It drops one that has waited for a multiple of that.
+WAITING_CALLS_MIN = 64
+WAITING_MAX = 0.1
+WAITING_SHARE_MAX = 1 / 10
+WAITING_DROP_FACTOR = 5
+# The stores that a refused call of the Gateway service tries.
+SHED_ATTEMPTS_MAX = 2
+# The running calls of the Gateway service follow the latency target, within these bounds.
+GATE_CALLS_MIN = 64
+GATE_CALLS_MAX = 4096
+GATE_LATENCY_TARGET = 0.5
+# The minimum for the updates of hot keys, which run one after another.
+CONTENDED_CALLS_MIN = 8
 # The size of a message of the batch stream. One large operation may exceed it.
 BATCH_OPERATIONS_MAX = 256
 BATCH_BYTES_TARGET = 1024 * 1024

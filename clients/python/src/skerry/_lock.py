@@ -123,10 +123,12 @@ class Tenure:
             # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
             interruptions = [] if self.acquired.done() else [self._released]
             token = (await stream.send(LockRequest(acquire=self._request), self._valid_until, *interruptions)).token
+            # The first confirmation may take longer, or a lock would keep moving between slow stores.
+            timeout = max(interval, limits.CONNECT_TIMEOUT)
             while not self._released.done():
                 sent_at = now()
-                timeout = max(interval, limits.LOCK_CONFIRM_TIMEOUT_MIN if self.token else limits.CONNECT_TIMEOUT)
                 response = await stream.send(LockRequest(confirm=True), min(self._valid_until, sent_at + timeout))
+                timeout = max(interval, limits.LOCK_CONFIRM_TIMEOUT_MIN)
                 self._extend(token, sent_at + response.valid_for_ms / 1000)
                 await wait_until(min(self._valid_until, sent_at + interval), self._released, stream.ended)
                 if stream.ended.done():

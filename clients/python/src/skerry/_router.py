@@ -6,6 +6,7 @@ from skerry import _limits as limits
 from skerry._cluster import Cluster
 from skerry._errors import SkerryError, closed_error, final_error, timeout_error
 from skerry._keys import hash_prefix
+from skerry._load import shed_error
 from skerry._proto.kv_pb2 import BatchResult, WriteCommand
 from skerry._retry import RULES, Failure, classify
 from skerry._routes import Shard
@@ -62,7 +63,14 @@ class Router:
                     await self._wait_for_route(sort_key, state, deadline)
                 # A retry does not queue, because its shard remembers only a limited number of later writes.
                 elif store.is_full() and store is not admitted_at and not state.may_be_applied:
+                    if not store.admits(deadline):
+                        # A caller that retries at once must not block the event loop.
+                        await asyncio.sleep(0)
+                        raise shed_error()
                     admitted_at = store if await store.wait_for_capacity(size, deadline) else None
+                elif sequence == 0 and session.retried and write is not None and session.would_evict_retry(shard):
+                    admitted_at = None
+                    await back_off(0, deadline, at_least=limits.TICK)
                 else:
                     if write is not None:
                         if sequence == 0:
@@ -79,6 +87,8 @@ class Router:
                         # The next attempt may go to a shard whose acked_below has passed this sequence.
                         session.finish(sequence)
                         sequence = 0
+                    else:
+                        session.retried.add(sequence)
                     await self._recover(failure, sort_key, shard, store, state, deadline)
                 if not cluster.is_open:
                     await cluster.open(deadline)

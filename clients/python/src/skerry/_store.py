@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 
 from skerry import _limits as limits
 from skerry._liveness import Liveness
+from skerry._load import WaitQueue
 from skerry._proto.kv_pb2 import BatchOp, BatchRequest, BatchResponse, BatchResult, WriteCommand
 from skerry._retry import Failure
 from skerry._routes import Shard
@@ -38,11 +39,6 @@ class Attempt:
             self.future.set_result(Failure(kind_if_sent if self.sent_at else "unreachable", message))
 
 
-def _turn_away(waiter: asyncio.Future[bool]) -> None:
-    if not waiter.done():
-        waiter.set_result(False)
-
-
 class Store:
     def __init__(self, cluster_id: int, store_id: int, address: str, transport: Transport, tasks: Tasks) -> None:
         self.id = store_id
@@ -65,7 +61,7 @@ class Store:
         self._unsent: deque[int] = deque()
         self._bytes = 0
         self._has_unsent = asyncio.Event()
-        self._waiters: deque[tuple[asyncio.Future[bool], int]] = deque()
+        self._queue = WaitQueue(limits.WAITING_CALLS_MIN)
         self._is_ticking = False
         self._is_silent = False
         self.liveness = Liveness(address, self.channel, transport, tasks, self._is_waiting, self._leave_silent_store)
@@ -96,18 +92,17 @@ class Store:
         return (
             len(self._attempts) >= limits.IN_FLIGHT_OPERATIONS_MAX
             or self._bytes >= limits.IN_FLIGHT_BYTES_MAX
-            or bool(self._waiters)
+            or bool(self._queue.waiters)
         )
 
-    async def wait_for_capacity(self, size: int, deadline: float) -> bool:
-        """Returns true when it is the caller's turn, and false after the deadline or a lost connection."""
-        waiter: asyncio.Future[bool] = self._loop.create_future()
-        self._waiters.append((waiter, size))
-        timer = self._loop.call_later(deadline - now(), _turn_away, waiter)
-        try:
-            return await waiter
-        finally:
-            timer.cancel()
+    def admits(self, deadline: float) -> bool:
+        """Whether an operation may wait for capacity. If not, it must be refused."""
+        time = now()
+        return self._queue.shedder.admits(deadline - time, len(self._queue.waiters), len(self._attempts), time)
+
+    def wait_for_capacity(self, size: int, deadline: float) -> asyncio.Future[bool]:
+        """The result is true in the caller's turn, and false after the deadline or a lost connection."""
+        return self._queue.join(size, deadline, now())
 
     def send(self, shard: Shard, request: bytes | WriteCommand, size: int, deadline: float) -> asyncio.Future[Outcome]:
         """Sends a get of a key, or a write. Cancelling the future withdraws an attempt that is unsent."""
@@ -173,6 +168,7 @@ class Store:
                     self._bytes -= attempt.size
                     if not attempt.future.done():
                         attempt.future.set_result(result)
+            self._queue.shedder.record_served(len(response.results), now())
             self._admit_waiters()
         return "it closed the stream"
 
@@ -225,12 +221,11 @@ class Store:
         return request
 
     def _admit_waiters(self) -> None:
-        count, size = len(self._attempts), self._bytes
-        while self._waiters and count < limits.IN_FLIGHT_OPERATIONS_MAX and size < limits.IN_FLIGHT_BYTES_MAX:
-            waiter, waiter_size = self._waiters.popleft()
-            if not waiter.done():
-                waiter.set_result(True)
-                count, size = count + 1, size + waiter_size
+        count, size, time = len(self._attempts), self._bytes, now()
+        while count < limits.IN_FLIGHT_OPERATIONS_MAX and size < limits.IN_FLIGHT_BYTES_MAX:
+            if (admitted_size := self._queue.admit(time)) is None:
+                return
+            count, size = count + 1, size + admitted_size
 
     def _schedule_tick(self) -> None:
         self._is_ticking = True
@@ -253,20 +248,19 @@ class Store:
             self._bytes -= self._attempts.pop(attempt_id).size
         if len(self._unsent) > len(self._attempts):
             self._unsent = deque(one for one in self._unsent if one in self._attempts)
+        self._queue.expire(time)
         self._admit_waiters()
         self._is_ticking = False
-        if self._attempts or self._waiters:
+        if self._attempts or self._queue.waiters:
             self._schedule_tick()
 
     def _disconnect(self, problem: str) -> None:
         self.is_connected, self.problem = False, f"no connection to the store at {self.address}: {problem}"
         for attempt in self._attempts.values():
             attempt.fail("connection_lost", self.problem)
-        for waiter, _ in self._waiters:
-            _turn_away(waiter)
+        self._queue.turn_away()
         self._attempts.clear()
         self._unsent.clear()
-        self._waiters.clear()
         self._bytes = 0
 
     def retire(self) -> None:

@@ -1,0 +1,94 @@
+package skerry
+
+import (
+	"math"
+	"time"
+)
+
+// loadShedder is the rule for a queue of waiting calls, which all of Skerry's clients share. See "Load shedding"
+// in docs/internals/mechanisms.md. The mutex of its queue guards it.
+//
+// Time is divided into intervals, which end when a call is served. A stall is therefore a single interval, unless
+// many calls fail during it.
+type loadShedder struct {
+	// waitingMin calls may always wait.
+	waitingMin int
+	// dropped counts the calls that were refused or have timed out. With the pending ones, they are unserved.
+	dropped, unserved int
+	// high is the highest number of unserved calls, and earlierHigh is that at the start of the interval.
+	high, earlierHigh                   int
+	lastArrival, intervalStart          time.Time
+	servedInInterval, droppedInInterval int
+	servedPerSecond                     float64
+	// growth is the length of the period in which high has been rising, and calm is the time since its last rise.
+	isGrowing    bool
+	growth, calm time.Duration
+}
+
+// admits says whether a call may join a queue of this length. running calls have left the queue.
+func (s *loadShedder) admits(timeout time.Duration, waiting, running int, now time.Time) bool {
+	if now.Sub(s.lastArrival) > overloadGap {
+		// The high of an earlier load would hide the growth of this one.
+		*s = loadShedder{waitingMin: s.waitingMin, intervalStart: now}
+	}
+	s.lastArrival, s.unserved = now, waiting+running+s.dropped
+	s.high = max(s.high, s.unserved)
+	return !s.isOverloaded(timeout, waiting) || float64(waiting) <= s.servedPerSecond*allowedWait(timeout).Seconds()
+}
+
+// hasWaitedTooLong says whether a call must be dropped. timeout is the time that it had when it joined the queue.
+func (s *loadShedder) hasWaitedTooLong(timeout, waited time.Duration, waiting int) bool {
+	return s.isOverloaded(timeout, waiting) && waited > waitingDropFactor*allowedWait(timeout)
+}
+
+func (s *loadShedder) isOverloaded(timeout time.Duration, waiting int) bool {
+	sustained := timeout / overloadTimeoutDivisor
+	return s.isGrowing && waiting >= s.waitingMin && s.growth > sustained &&
+		float64(s.unserved) > s.servedPerSecond*sustained.Seconds()
+}
+
+func allowedWait(timeout time.Duration) time.Duration {
+	return min(waitingMax, timeout/waitingTimeoutDivisor)
+}
+
+func (s *loadShedder) recordServed(count int, now time.Time) {
+	s.servedInInterval += count
+	s.endIntervalIfDue(now)
+}
+
+func (s *loadShedder) recordDropped(now time.Time) {
+	s.dropped++
+	if s.droppedInInterval++; s.droppedInInterval >= overloadDropsMin {
+		s.endIntervalIfDue(now)
+	}
+}
+
+func (s *loadShedder) endIntervalIfDue(now time.Time) {
+	elapsed := now.Sub(s.intervalStart)
+	if elapsed < overloadInterval {
+		return
+	}
+	kept := math.Pow(0.5, elapsed.Seconds()/serviceRateHalfLife.Seconds())
+	s.servedPerSecond = kept*s.servedPerSecond + (1-kept)*float64(s.servedInInterval)/elapsed.Seconds()
+	if (s.high-s.earlierHigh)*overloadGrowthDivisor > s.servedInInterval {
+		if s.isGrowing {
+			s.growth += s.calm + min(elapsed, overloadGap)
+		}
+		s.isGrowing, s.calm = true, 0
+	} else if s.calm += elapsed; s.isGrowing && s.calm > overloadGap {
+		s.isGrowing, s.growth, s.high, s.dropped = false, 0, max(0, s.high-s.dropped), 0
+	}
+	s.earlierHigh, s.intervalStart, s.servedInInterval, s.droppedInInterval = s.high, now, 0, 0
+}
+
+// shedLimit is Details["limit"] of a call that an overloaded queue has refused, here or in a gateway.
+const shedLimit = "waitingMsMax"
+
+func shedError() *Error {
+	const message = "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later"
+	return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true, Details: map[string]string{"limit": shedLimit}}
+}
+
+func (e *Error) isShed() bool {
+	return e != nil && e.Code == ErrClientOverloaded && e.Details["limit"] == shedLimit
+}

@@ -1,0 +1,95 @@
+package skerry
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"skerry/internal/pb/gatewaypb"
+)
+
+// simulateQueue serves one call in each millisecond, and returns the refusals and the last call's wait.
+func simulateQueue(duration time.Duration, arrivals func(ms, waiting int) int) (refused int, waited time.Duration) {
+	s := loadShedder{waitingMin: waitingCallsMin}
+	var queue []time.Time
+	for ms := range int(duration.Milliseconds()) {
+		now := time.UnixMilli(int64(ms))
+		for range arrivals(ms, len(queue)) {
+			if s.admits(timeoutDefault, len(queue), 0, now) {
+				queue = append(queue, now)
+			} else {
+				refused++
+				s.recordDropped(now)
+			}
+		}
+		for len(queue) > 0 {
+			waited, queue = now.Sub(queue[0]), queue[1:]
+			if !s.hasWaitedTooLong(timeoutDefault, waited, len(queue)) {
+				s.recordServed(1, now)
+				break
+			}
+			refused++
+			s.recordDropped(now)
+		}
+	}
+	return refused, waited
+}
+
+func TestOnlySustainedOverloadIsShed(t *testing.T) {
+	refused, waited := simulateQueue(4*time.Second, func(int, int) int { return 3 })
+	if refused < 7000 || waited > waitingMax+10*time.Millisecond {
+		t.Fatalf("%d calls were refused, and the last one waited for %v", refused, waited)
+	}
+	refused, _ = simulateQueue(9*time.Second, func(ms, _ int) int { return map[int]int{0: 4000, 500: 4000}[ms] })
+	expect(t, refused, 0)
+	refused, _ = simulateQueue(20*time.Second, func(_, waiting int) int { return 8000 - waiting })
+	expect(t, refused, 0)
+}
+
+func TestGateAdmitsInOrderAndWidensWhileNothingEnds(t *testing.T) {
+	gate, conn := newCallGate(2), &connection{ctx: t.Context()}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	// The test stands in for the timer.
+	gate.isWatching = true
+	admitted := make(chan int)
+	leaves := make([]func(bool), 6)
+	for number := range leaves {
+		go func() {
+			leaves[number], _ = gate.enter(ctx, conn)
+			admitted <- number
+		}()
+		if number < 2 {
+			expect(t, receive(t, admitted), number)
+			continue
+		}
+		eventually(t, func() bool {
+			gate.mutex.Lock()
+			defer gate.mutex.Unlock()
+			return gate.waiting.Len() == number-1
+		})
+	}
+	cancelled, cancelNow := context.WithCancel(ctx)
+	cancelNow()
+	_, e := gate.enter(cancelled, conn)
+	expect(t, e.Code, ErrAborted)
+	leaves[0](false)
+	expect(t, receive(t, admitted), 2)
+	gate.checkProgress()
+	expect(t, receive(t, admitted)+receive(t, admitted)+receive(t, admitted), 3+4+5)
+}
+
+func TestACallThatTwoStoresShedFails(t *testing.T) {
+	cluster := startFakeCluster(t)
+	client := cluster.connect(Config{})
+	result := start(func() error {
+		_, err := client.Atomic().Put("a", 1).Commit(t.Context())
+		return err
+	})
+	for range shedAttemptsMax {
+		details := map[string]string{"limit": shedLimit, "retryable": "true"}
+		cluster.nextCall(new(gatewaypb.WriteRequest)).end <- gatewayStatus(ErrClientOverloaded, details)
+	}
+	e := expectError(t, receive(t, result), ErrClientOverloaded)
+	expect(t, [2]bool{e.Retryable, e.MayBeApplied}, [2]bool{true, false})
+}

@@ -1,0 +1,243 @@
+"""Keeps an overloaded client doing useful work. See "Load shedding" in docs/internals/mechanisms.md."""
+
+import asyncio
+import math
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+
+from skerry import _limits as limits
+from skerry._errors import SkerryError, timeout_error
+from skerry._runtime import now
+
+SHED_LIMIT = "waitingMsMax"
+
+
+def shed_error() -> SkerryError:
+    message = (
+        "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later"
+    )
+    return SkerryError("CLIENT_OVERLOADED", message, retryable=True, details={"limit": SHED_LIMIT})
+
+
+def _allowed_wait(timeout: float) -> float:
+    return min(limits.WAITING_MAX, timeout * limits.WAITING_SHARE_MAX)
+
+
+class LoadShedder:
+    """The rule for a queue of waiting calls, which all of Skerry's clients share.
+
+    Time is divided into intervals, which end when a call is served. A stall is therefore a single interval,
+    unless many calls fail during it.
+    """
+
+    def __init__(self, waiting_min: int) -> None:
+        """`waiting_min` calls may always wait."""
+        self._waiting_min = waiting_min
+        # The unserved calls are those that are pending, were refused or have timed out.
+        self._dropped = self._unserved = self._high = self._earlier_high = 0
+        self._last_arrival = self._interval_start = -math.inf
+        self._served_in_interval = self._dropped_in_interval = 0
+        self._served_per_second = 0.0
+        # The length of the period in which the high has been rising, and the time since its last rise.
+        self._growth: float | None = None
+        self._calm = 0.0
+
+    def admits(self, timeout: float, waiting: int, running: int, time: float) -> bool:
+        """Whether a call may join a queue of this length. A refusal is recorded."""
+        if time - self._last_arrival > limits.OVERLOAD_GAP:
+            # The high of an earlier load would hide the growth of this one.
+            self._dropped = self._high = self._earlier_high = 0
+            self._growth = None
+        self._last_arrival, self._unserved = time, waiting + running + self._dropped
+        self._high = max(self._high, self._unserved)
+        if self._is_overloaded(timeout, waiting) and waiting > self._served_per_second * _allowed_wait(timeout):
+            self.record_dropped(time)
+            return False
+        return True
+
+    def has_waited_too_long(self, timeout: float, waited: float, waiting: int) -> bool:
+        """`timeout` is the time that the call had when it joined the queue."""
+        return self._is_overloaded(timeout, waiting) and waited > limits.WAITING_DROP_FACTOR * _allowed_wait(timeout)
+
+    def record_served(self, count: int, time: float) -> None:
+        self._served_in_interval += count
+        self._end_interval_if_due(time)
+
+    def record_dropped(self, time: float) -> None:
+        self._dropped += 1
+        self._dropped_in_interval += 1
+        if self._dropped_in_interval >= limits.OVERLOAD_DROPS_MIN:
+            self._end_interval_if_due(time)
+
+    def _is_overloaded(self, timeout: float, waiting: int) -> bool:
+        if self._growth is None or waiting < self._waiting_min:
+            return False
+        sustained = timeout * limits.OVERLOAD_TIMEOUT_SHARE
+        return self._growth > sustained and self._unserved > self._served_per_second * sustained
+
+    def _end_interval_if_due(self, time: float) -> None:
+        elapsed = time - self._interval_start
+        if elapsed < limits.OVERLOAD_INTERVAL:
+            return
+        kept = 0.5 ** (elapsed / limits.SERVICE_RATE_HALF_LIFE)
+        self._served_per_second = kept * self._served_per_second + (1 - kept) * self._served_in_interval / elapsed
+        if self._high - self._earlier_high > self._served_in_interval * limits.OVERLOAD_GROWTH_SHARE_MIN:
+            added = self._calm + min(elapsed, limits.OVERLOAD_GAP)
+            self._growth, self._calm = 0 if self._growth is None else self._growth + added, 0
+        elif self._growth is not None:
+            self._calm += elapsed
+            if self._calm > limits.OVERLOAD_GAP:
+                self._growth, self._high, self._dropped = None, max(0, self._high - self._dropped), 0
+        self._earlier_high, self._interval_start = self._high, time
+        self._served_in_interval = self._dropped_in_interval = 0
+
+
+class WaitQueue:
+    """Calls that wait in order. expire() checks their deadlines, which costs less than a timer each."""
+
+    def __init__(self, waiting_min: int) -> None:
+        self.shedder = LoadShedder(waiting_min)
+        self.waiters: deque[tuple[asyncio.Future[bool], int, float, float]] = deque()
+        self._expired_at = 0.0
+
+    def join(self, size: int, deadline: float, time: float) -> asyncio.Future[bool]:
+        """The result is true when it is the call's turn, and false after its deadline or turn_away()."""
+        turn: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self.waiters.append((turn, size, time, deadline))
+        return turn
+
+    def admit(self, time: float) -> int | None:
+        """Gives the next call its turn and returns its size, or returns None if no call waits."""
+        while self.waiters:
+            turn, size, queued_at, deadline = self.waiters.popleft()
+            if turn.done():
+                continue
+            if not self.shedder.has_waited_too_long(deadline - queued_at, time - queued_at, len(self.waiters)):
+                turn.set_result(True)
+                return size
+            self.shedder.record_dropped(time)
+            turn.set_exception(shed_error())
+        return None
+
+    def expire(self, time: float) -> None:
+        if time - self._expired_at < limits.OVERLOAD_INTERVAL:
+            return
+        self._expired_at = time
+        for turn, _, _, deadline in self.waiters:
+            if deadline <= time and not turn.done():
+                self.shedder.record_dropped(time)
+                turn.set_result(False)
+        while self.waiters and self.waiters[0][0].done():
+            self.waiters.popleft()
+
+    def turn_away(self) -> None:
+        for turn, *_ in self.waiters:
+            if not turn.done():
+                turn.set_result(False)
+        self.waiters.clear()
+
+
+class CallGate:
+    """Bounds the running calls of the Gateway service, and queues the others in order.
+
+    Each costs the event loop and a store much, and thousands at once would delay the client's renewals. The
+    bound is twice the running calls while their mean latency is low, so that calls that wait for an
+    unavailable shard do not hold up the others. It is half of them while that is high.
+    """
+
+    def __init__(self, calls_min: int) -> None:
+        """`calls_min` calls may always run, and as many may always wait."""
+        self._calls_min = calls_min
+        self._queue = WaitQueue(calls_min)
+        self._running = self._limit = 0
+        self._latencies: list[float] = []
+        self._decided_at = self._progress_at = 0.0
+        self._is_ticking = False
+
+    @asynccontextmanager
+    async def entered(self, deadline: float) -> AsyncIterator[None]:
+        await self._enter(deadline)
+        began = now()
+        try:
+            yield
+            self._observe(began, now())
+        finally:
+            self._leave()
+
+    async def _enter(self, deadline: float) -> None:
+        queue, time = self._queue, now()
+        if not queue.waiters and self._has_capacity():
+            self._running += 1
+            self._progress_at = time
+            return
+        if not queue.shedder.admits(deadline - time, len(queue.waiters), self._running, time):
+            raise shed_error()
+        turn = queue.join(0, deadline, time)
+        self._admit_waiters()
+        try:
+            if not await turn:
+                raise timeout_error(None, may_be_applied=False)
+        except asyncio.CancelledError:
+            if not turn.cancelled() and turn.exception() is None and turn.result():
+                self._leave()
+            raise
+
+    def _leave(self) -> None:
+        self._running -= 1
+        self._progress_at = now()
+        self._admit_waiters()
+
+    def _has_capacity(self) -> bool:
+        return self._running < min(max(self._limit, self._calls_min), limits.GATE_CALLS_MAX)
+
+    def _observe(self, began: float, time: float) -> None:
+        self._queue.shedder.record_served(1, time)
+        self._latencies.append(time - began)
+        if time - self._decided_at < limits.OVERLOAD_INTERVAL:
+            return
+        mean = sum(self._latencies) / len(self._latencies)
+        if mean > limits.GATE_LATENCY_TARGET:
+            self._limit = self._running // 2
+        elif mean < limits.GATE_LATENCY_TARGET / 2:
+            self._limit = 2 * self._running
+        self._latencies, self._decided_at = [], time
+
+    def _admit_waiters(self) -> None:
+        while self._has_capacity() and self._queue.admit(now()) is not None:
+            self._running += 1
+        if self._queue.waiters and not self._is_ticking:
+            self._is_ticking = True
+            asyncio.get_running_loop().call_later(limits.TICK, self._tick, now())
+
+    def _tick(self, scheduled_at: float) -> None:
+        self._is_ticking = False
+        self._queue.expire(now())
+        # A busy store would have finished some calls, so they wait for something else. A late tick means that
+        # this process is the busy one.
+        if now() - scheduled_at > 4 * limits.TICK:
+            self._progress_at = now()
+        elif now() - self._progress_at >= limits.GATE_LATENCY_TARGET:
+            self._limit, self._progress_at = 2 * self._running, now()
+        self._admit_waiters()
+
+
+class CallGates:
+    """Updates that follow another one of their key have their own gate, so a hot key harms no other."""
+
+    def __init__(self) -> None:
+        self._ordinary, self._contended = CallGate(limits.GATE_CALLS_MIN), CallGate(limits.CONTENDED_CALLS_MIN)
+        self._entering: Counter[bytes] = Counter()
+
+    @asynccontextmanager
+    async def entered(self, deadline: float, keys: Sequence[bytes] = ()) -> AsyncIterator[None]:
+        gate = self._contended if any(key in self._entering for key in keys) else self._ordinary
+        self._entering.update(keys)
+        try:
+            async with gate.entered(deadline):
+                yield
+        finally:
+            for key in keys:
+                self._entering[key] -= 1
+                if self._entering[key] == 0:
+                    del self._entering[key]

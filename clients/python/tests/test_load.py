@@ -1,0 +1,73 @@
+"""The queues of an overloaded client."""
+
+import asyncio
+from collections.abc import Callable
+
+import pytest
+from clusters import eventually, raises
+from fake_cluster import FakeCluster
+
+from skerry import _limits as limits
+from skerry._load import CallGates, WaitQueue
+from skerry._proto import kv_pb2 as kv
+from skerry._runtime import now
+
+
+def simulate(seconds: int, arrivals: Callable[[int, int], int]) -> tuple[int, int]:
+    """Serves one call in each millisecond. Returns the refused calls and the final length of the queue."""
+    queue, refused, turns = WaitQueue(limits.WAITING_CALLS_MIN), 0, []
+    for ms in range(seconds * 1000):
+        time = ms / 1000
+        for _ in range(arrivals(ms, len(queue.waiters))):
+            if queue.shedder.admits(10, len(queue.waiters), 0, time):
+                turns.append(queue.join(0, time + 10, time))
+            else:
+                refused += 1
+        if queue.admit(time) is not None:
+            queue.shedder.record_served(1, time)
+    return refused + sum(turn.done() and turn.exception() is not None for turn in turns), len(queue.waiters)
+
+
+async def test_only_sustained_overload_is_shed() -> None:
+    refused, waiting = simulate(4, lambda *_: 3)
+    assert refused > 7000
+    assert 80 < waiting <= 110
+    assert simulate(9, lambda ms, _: 4000 if ms in (0, 500) else 0) == (0, 0)
+    assert simulate(20, lambda _, waiting: 8000 - waiting)[0] == 0
+
+
+async def test_a_hot_key_waits_at_a_gate_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "GATE_LATENCY_TARGET", 3600)
+    gates, entered, finish = CallGates(), list[int](), asyncio.Event()
+
+    async def call(number: int, key: bytes, timeout: float = 60) -> None:
+        async with gates.entered(now() + timeout, [key]):
+            entered.append(number)
+            await finish.wait()
+
+    calls = [asyncio.create_task(call(number, b"hot" if number < 200 else b"other")) for number in range(201)]
+    with raises("DEADLINE_EXCEEDED"):
+        await asyncio.create_task(call(201, b"hot", timeout=0.05))
+    assert entered == [*range(limits.CONTENDED_CALLS_MIN + 1), 200]
+    calls.pop(100).cancel()
+    monkeypatch.setattr(limits, "GATE_LATENCY_TARGET", 0.01)
+    await eventually(lambda: len(entered) == 200)
+    assert [number for number in entered if number != 200] == [number for number in range(200) if number != 100]
+    finish.set()
+    await asyncio.gather(*calls)
+
+
+async def test_later_writes_do_not_evict_a_retry(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skerry._session.SESSION_SEQUENCES_MAX", 2)
+    puts = [asyncio.create_task(fake.client.put("a", 1))]
+    fake.fail(await fake.next_op(), kv.Error(undetermined=kv.Undetermined()))
+    retry = await fake.next_op()
+    puts += [asyncio.create_task(fake.client.put(key, 1)) for key in "bc"]
+    fake.succeed(await fake.next_op())
+    get = asyncio.create_task(fake.client.get("d"))
+    fake.succeed(read := await fake.next_op())
+    assert read.get == b"d"
+    fake.succeed(retry)
+    fake.succeed(last := await fake.next_op())
+    assert last.write.acked_below > retry.write.sequence
+    await asyncio.gather(get, *puts)
