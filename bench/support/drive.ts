@@ -1,4 +1,4 @@
-import { openLoopOutstandingMax } from './limits.js';
+import { openLoopOutstandingMax, openLoopPaceMs } from './limits.js';
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { SkerryError } from '../../src/client/index.js';
 
@@ -103,9 +103,6 @@ export async function keepOutstanding(
   return tally.finish();
 }
 
-/** The interval at which an open loop starts the operations that are due, in milliseconds. */
-const paceMs = 5;
-
 /**
  * Runs an open loop, which starts `perSecond` operations per second whether or not earlier ones have
  * finished, as independent callers do. Latency is measured from each operation's scheduled start, to avoid
@@ -132,7 +129,7 @@ export async function keepRate(
       running.add(run);
       void run.then(() => running.delete(run));
     }
-    await new Promise((resolve) => setTimeout(resolve, paceMs));
+    await new Promise((resolve) => setTimeout(resolve, openLoopPaceMs));
   }
   await Promise.all(running);
   return tally.finish();

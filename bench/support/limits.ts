@@ -8,6 +8,8 @@ export const writableMsMax = 120_000;
 export const storeDownMs = 5_000;
 /** The maximum number of operations in flight per client in an open loop. Others are counted as skipped. */
 export const openLoopOutstandingMax = 65_536;
+/** The interval at which an open loop starts the operations that are due, in milliseconds. */
+export const openLoopPaceMs = 5;
 /**
  * Placement counts as idle when no operator has run for this many milliseconds. This exceeds a shard's
  * cooldown after a transfer.

@@ -28,6 +28,7 @@ type result struct {
 	P50Ms      float64 `json:"p50Ms"`
 	P99Ms      float64 `json:"p99Ms"`
 	LongestMs  float64 `json:"longestMs"`
+	IsLockLost bool    `json:"isLockLost"`
 }
 
 // callFunc makes one call for the key with this number.

@@ -17,11 +17,11 @@ import (
 )
 
 type request struct {
-	Operation                 string
-	Callers, Keys, ValueBytes int
-	Pipeline                  int
-	SettleSeconds, Seconds    float64
-	Rate, AttemptMs           float64
+	Operation                  string
+	Callers, Keys, ValueBytes  int
+	Pipeline                   int
+	SettleSeconds, Seconds     float64
+	Rate, AttemptMs, LockTtlMs float64
 }
 
 // generator runs requests against one system. The operation "fill" writes every key once.

@@ -15,6 +15,9 @@ import (
 
 const redisSlots = 16384
 
+// pipelineMax bounds the commands that a caller with a rate sends at once. A store reads no more than these.
+const pipelineMax = 4096
+
 // redis sends SET and GET to a server of the Redis protocol. Each caller has its own connection to each node
 // that it uses. In cluster mode, it divides a pipeline among the nodes of the keys, as cluster clients do.
 type redis struct {
@@ -179,15 +182,24 @@ func (r *redis) run(load request) (*recorder, error) {
 	return run, nil
 }
 
-// sendPipelines is the loop of one caller. Each command of a pipeline has its own random key.
+// sendPipelines is the loop of one caller. Each command of a pipeline has its own random key. With a
+// rate, a pipeline has the commands that have become due, and their latency counts from the first one.
 func sendPipelines(run *recorder, connections map[string]*redisConnection, addressOf func([]byte) string) {
 	set, get := []byte("SET"), []byte("GET")
 	var key []byte
 	var used []*redisConnection
-	for began, more := time.Now(), true; more; began, used = time.Now(), used[:0] {
-		for range max(1, run.request.Pipeline) {
+	due := time.Now()
+	for began, more := due, true; more; began, used = time.Now(), used[:0] {
+		count, now := max(1, run.request.Pipeline), began
+		if run.request.Rate > 0 {
+			interval := time.Duration(float64(time.Second) * float64(run.request.Callers) / run.request.Rate)
+			time.Sleep(time.Until(due))
+			count = min(int(time.Since(due)/interval)+1, pipelineMax)
+			began, due = due, due.Add(time.Duration(count)*interval)
+		}
+		for range count {
 			var number int
-			if number, more = run.nextKey(began); !more {
+			if number, more = run.nextKey(now); !more {
 				break
 			}
 			key = appendKey(key[:0], number)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"time"
 
 	"skerry"
 )
@@ -16,6 +17,24 @@ func connectSkerry(placement []string, keyspace string) (skerryClient, error) {
 }
 
 func (s skerryClient) run(r request) (*recorder, error) {
+	if r.LockTtlMs == 0 {
+		return s.runOperation(r)
+	}
+	lock, err := s.client.Lock(context.Background(), "load", skerry.LockOptions{TTL: time.Duration(r.LockTtlMs) * time.Millisecond})
+	if err != nil {
+		return nil, err
+	}
+	run, err := s.runOperation(r)
+	if err != nil {
+		return nil, err
+	}
+	if run.counts.IsLockLost = lock.Context().Err() != nil; run.counts.IsLockLost {
+		return run, nil
+	}
+	return run, lock.Unlock(context.Background())
+}
+
+func (s skerryClient) runOperation(r request) (*recorder, error) {
 	run := newRecorder(r)
 	put := func(ctx context.Context, _, key int) error {
 		_, err := s.client.Put(ctx, string(appendKey(nil, key)), run.value)
@@ -32,10 +51,30 @@ func (s skerryClient) run(r request) (*recorder, error) {
 		return run.runCallers(get), nil
 	case "put or get":
 		return run.runCallers(run.putOrGet(put, get)), nil
+	case "counter":
+		return run.runCallers(func(ctx context.Context, _, key int) error {
+			_, err := s.client.Increment(ctx, skerry.Tuple{"counter", key}, 1)
+			return err
+		}), nil
+	case "atomic":
+		return run.runCallers(func(ctx context.Context, _, key int) error {
+			head, line := skerry.Tuple{"order", key, "head"}, skerry.Tuple{"order", key, "line"}
+			_, err := s.client.Atomic().Put(head, run.value).Put(line, run.value).Commit(ctx)
+			return err
+		}), nil
+	case "transaction":
+		return run.runCallers(func(ctx context.Context, _, key int) error { return s.update(ctx, skerry.Tuple{"account", key}) }), nil
+	case "update":
+		return run.runCallers(func(ctx context.Context, _, _ int) error { return s.update(ctx, skerry.Tuple{"updated"}) }), nil
 	case "checked update":
 		return run.runCallers(func(ctx context.Context, _, _ int) error { return s.updateWithCheck(ctx) }), nil
 	}
 	return nil, unknownOperation(r)
+}
+
+func (s skerryClient) update(ctx context.Context, key skerry.Tuple) error {
+	_, err := skerry.Update(ctx, s.client, key, func(_ context.Context, old int, _ bool) (int, error) { return old + 1, nil })
+	return err
 }
 
 // updateWithCheck adds 1 to the number that the "update" operation of the Node.js generator changes.

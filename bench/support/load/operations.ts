@@ -45,6 +45,10 @@ export class Operations {
         return (key) => kv.set(['user', key], record);
       case 'get':
         return async (key) => must((await kv.get(['user', key])).value, 'a preloaded value');
+      case 'get entry':
+        return (key) => kv.get(['user', key]);
+      case 'counter':
+        return (key) => kv.increment(['counter', key]);
       case 'atomic':
         return async (_, caller) => {
           const write = kv.atomic().check({ key: ['order', caller, 'lock'], revision: null });

@@ -12,8 +12,10 @@ export const loadRequest = z.object({
   callers: z.number(),
   /** If true, each caller of the Node.js generator has its own client and connections. */
   clientPerCaller: z.boolean().optional(),
-  /** If set, the Go generator starts this many calls per second instead, however many are waiting. */
+  /** If set, the generator starts this many calls per second instead, however many are waiting. */
   rate: z.number().optional(),
+  /** If set, a generator with a Skerry client holds a lock with this TTL during the run. */
+  lockTtlMs: z.number().optional(),
   /** The time after which the Go generator repeats a "put or get" of etcd. */
   attemptMs: z.number().optional(),
   /** The number of commands that a caller of Redis sends before it reads their replies. */
@@ -39,5 +41,6 @@ export const loadResult = z.object({
   p99Ms: z.number(),
   /** Only the Go generator reports it. */
   longestMs: z.number().optional(),
+  isLockLost: z.boolean().optional(),
 });
 export type LoadResult = z.infer<typeof loadResult>;

@@ -30,6 +30,8 @@ export interface Skerry extends System {
   startGoClient(): Promise<System>;
   /** Starts a Go client that calls the gateway. */
   startGatewayClient(): Promise<System>;
+  /** Starts a Go client of the Redis port of one store. The cluster needs the option `redis`. */
+  startRedisClient(): Promise<System>;
   /** Starts an asyncio process that uses the Python client, or makes unary calls. */
   startPythonClient(python: string, kind: 'client' | 'unary'): Promise<System>;
 }
@@ -80,10 +82,12 @@ export class Systems implements AsyncDisposable {
   /**
    * Starts three stores and a placement member from the checkout in `root`, and creates the default keyspace.
    */
-  async startSkerry(options: { root?: string; shards?: number; storeFlags?: readonly string[] } = {}): Promise<Skerry> {
-    const { root = packageRoot, shards, storeFlags } = options;
+  async startSkerry(
+    options: { root?: string; shards?: number; storeFlags?: readonly string[]; redis?: boolean } = {},
+  ): Promise<Skerry> {
+    const { root = packageRoot, shards, storeFlags, redis } = options;
     console.log(`starting Skerry from ${root}`);
-    const cluster = await startLocalCluster({ root: () => root, storeFlags });
+    const cluster = await startLocalCluster({ root: () => root, storeFlags, redis });
     this.#cleanups.push(() => cluster.stop());
     await cluster.withAdmin((admin) => admin.createKeyspace('default', { shards, wait: true }));
     const kv = await connect(cluster.connection);
@@ -114,9 +118,21 @@ export class Systems implements AsyncDisposable {
       const started = LoadGenerator.start('env', [...command, kind, cluster.placement], byteReader);
       return { generators: [await this.#own(started)], serverPids };
     };
+    const startRedisClient = async (): Promise<System> => {
+      const port = Number(new URL(cluster.redisUrls[0] ?? '').port);
+      return { generators: [await this.startRedisClient('redis', port)], serverPids };
+    };
     const first = await startClients(1);
     const hasTransactions = first.generators.some(({ readyLine }) => readyLine.includes('transactions'));
-    return { ...first, hasTransactions, startClients, startGoClient, startGatewayClient, startPythonClient };
+    return {
+      ...first,
+      hasTransactions,
+      startClients,
+      startGoClient,
+      startGatewayClient,
+      startRedisClient,
+      startPythonClient,
+    };
   }
 
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */

@@ -1,4 +1,4 @@
-"""The load generator of the benchmarks `python` and `fairness`: load.py client|unary PLACEMENT
+"""The load generator of the benchmarks: load.py client|unary PLACEMENT
 
 bench/support/load/protocol.ts defines its input and output. The keyspace is `default`.
 """
@@ -9,6 +9,7 @@ import random
 import sys
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 import grpc
@@ -61,37 +62,85 @@ async def update_with_check(kv: skerry.AsyncClient) -> None:
             return
 
 
+def create_operation(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> Callable[[int], Awaitable[object]]:
+    """The result makes one call for the key with a number."""
+    keys, value = [f"user{number}" for number in range(request["keys"])], random.randbytes(request["valueBytes"])
+
+    async def get_preloaded(key: int) -> None:
+        if len(await get(keys[key]) or b"") != len(value):
+            raise skerry.SkerryError("INTERNAL", "a preloaded value is missing")
+
+    def add_one(old: int | None) -> int:
+        return (old or 0) + 1
+
+    operations: dict[str, Callable[[int], Awaitable[object]]] = {
+        "get": get_preloaded,
+        "put": lambda key: kv.put(keys[key], value),
+        "counter": lambda key: kv.increment(("counter", key)),
+        "atomic": lambda key: (
+            kv.atomic().put(("order", key, "head"), value).put(("order", key, "line"), value).commit()
+        ),
+        "transaction": lambda key: kv.update(("account", key), add_one),
+        "update": lambda _: kv.update(("updated",), add_one),
+        "checked update": lambda _: update_with_check(kv),
+    }
+    return operations[request["operation"]]
+
+
 async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> dict[str, object]:
-    keys = [f"user{number}" for number in range(request["keys"])]
-    is_update = request["operation"] == "checked update"
-    start = time.perf_counter() + request["settleSeconds"]
+    operation, keys = create_operation(kv, get, request), request["keys"]
+    first = time.perf_counter()
+    start = first + request["settleSeconds"]
     end = start + request["seconds"]
     latencies: list[float] = []
-    errors: list[str] = []
-    succeeded = measured = 0
+    succeeded = measured = failed = 0
+    first_error = ""
+
+    async def call(began: float) -> None:
+        nonlocal succeeded, measured, failed, first_error
+        try:
+            await operation(int(random.random() * keys))
+        except (skerry.SkerryError, grpc.aio.AioRpcError) as error:
+            failed, first_error = failed + 1, first_error or str(error)
+            return
+        succeeded += 1
+        if (finished := time.perf_counter()) >= start:
+            latencies.append(finished - began)
+            measured += finished < end
 
     async def call_repeatedly() -> None:
-        nonlocal succeeded, measured
         while (began := time.perf_counter()) < end:
-            try:
-                if is_update:
-                    await update_with_check(kv)
-                elif len(await get(keys[int(random.random() * len(keys))]) or b"") != request["valueBytes"]:
-                    errors.append("a preloaded value is missing")
-                    continue
-            except (skerry.SkerryError, grpc.aio.AioRpcError) as error:
-                errors.append(str(error))
-                continue
-            succeeded += 1
-            if (finished := time.perf_counter()) >= start:
-                latencies.append(finished - began)
-                measured += finished < end
+            await call(began)
 
-    await asyncio.gather(*(call_repeatedly() for _ in range(request["callers"])))
+    async def call_at_rate(rate: float) -> None:
+        started, running = 0, set[asyncio.Task[None]]()
+        while (current := time.perf_counter()) < end:
+            while (due := first + started / rate) < current:
+                running.add(task := asyncio.create_task(call(due)))
+                task.add_done_callback(running.discard)
+                started += 1
+            await asyncio.sleep(0.005)
+        await asyncio.gather(*running)
+
+    if "rate" in request:
+        await call_at_rate(request["rate"])
+    else:
+        await asyncio.gather(*(call_repeatedly() for _ in range(request["callers"])))
     latencies.sort()
     p50, p99 = (latencies[int(len(latencies) * share)] * 1000 if latencies else 0 for share in (0.5, 0.99))
-    counts = {"measured": measured, "succeeded": succeeded, "failed": len(errors)}
-    return {**counts, "firstError": errors[0] if errors else "", "p50Ms": p50, "p99Ms": p99}
+    counts = {"measured": measured, "succeeded": succeeded, "failed": failed}
+    return {**counts, "firstError": first_error, "p50Ms": p50, "p99Ms": p99}
+
+
+async def measure_with_lock(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> dict[str, object]:
+    if "lockTtlMs" not in request:
+        return await measure(kv, get, request)
+    lock = kv.lock("load", ttl=request["lockTtlMs"] / 1000)
+    await lock.acquire()
+    result = {**await measure(kv, get, request), "isLockLost": not lock.held}
+    with suppress(skerry.LockLostError):
+        await lock.release()
+    return result
 
 
 async def main(kind: str, placement: str) -> None:
@@ -99,7 +148,7 @@ async def main(kind: str, placement: str) -> None:
         get = {"client": batched_get, "unary": unary_get}[kind](kv)
         print("ready", flush=True)
         while line := await asyncio.to_thread(sys.stdin.readline):
-            print(json.dumps(await measure(kv, get, json.loads(line))), flush=True)
+            print(json.dumps(await measure_with_lock(kv, get, json.loads(line))), flush=True)
 
 
 if __name__ == "__main__":
