@@ -8,6 +8,7 @@ import { checkOtherDirectory, checkOwnerExit } from './scenarios/embedded.js';
 import { checkCancellations, checkSlowLink, checkUnreadStreams } from './scenarios/flow.js';
 import { checkClosing, checkFrozenHolder, playFrozenHolder } from './scenarios/locks.js';
 import { checkOtherCluster } from './scenarios/other_cluster.js';
+import { checkOverload } from './scenarios/overload.js';
 import { checkFrozenClient, checkRecipes } from './scenarios/recipes.js';
 import { checkStoreFault } from './scenarios/store_faults.js';
 import type { Stage } from './stage.js';
@@ -87,6 +88,12 @@ export const guarantees: readonly Guarantee[] = [
     exceptions: withoutRecipes,
     check: checkFrozenClient,
     checkEmbedded: checkFrozenClient,
+  },
+  {
+    text: 'Under overload, some calls succeed, the others fail with a typed error, and locks and leases survive.',
+    exceptions: withoutRecipes,
+    check: checkOverload,
+    checkEmbedded: checkOverload,
   },
   {
     text: 'Keys, values, writes and watches work at their limits. Above them, the error is typed and nothing is applied.',
