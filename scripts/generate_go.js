@@ -13,7 +13,7 @@ const placementCalls = ['GetClusterInfo', 'GetKeyspace', 'AllocateIds', 'ListRou
 const gatewayCalls = [
   ...['Range', 'Write', 'Watch', 'Changes', 'Lock', 'GetMany', 'Count', 'DeleteRange', 'Transaction'],
   ...['ResolveTransaction', 'Enqueue', 'Consume', 'CountMessages', 'RenewLease', 'ReleaseLease', 'GetLock'],
-  'WatchLock',
+  ...['WatchLock', 'WriteAndEnqueue', 'RenewClaims', 'SettleClaims'],
 ];
 const messagesOf = (call) => [`${call}Request`, `${call}Response`];
 const types = [

@@ -16,7 +16,7 @@ SOURCES = ["skerry/v1/kv.proto", "skerry/v1/placement.proto", "skerry/gateway/v1
 GATEWAY_METHODS = [
     *("Range", "Write", "Watch", "Changes", "Lock", "GetMany", "Count", "DeleteRange"),
     *("Transaction", "ResolveTransaction", "Enqueue", "Consume", "CountMessages"),
-    *("RenewLease", "ReleaseLease", "GetLock", "WatchLock"),
+    *("RenewLease", "ReleaseLease", "GetLock", "WatchLock", "WriteAndEnqueue", "RenewClaims", "SettleClaims"),
 ]
 MODULES = {
     "kv": ("skerry.v1", ["Batch", "Get", "GetClusterInfo", "GetKeyspace", "AllocateIds", "ListRoutes"]),

@@ -20,10 +20,11 @@ import { getLock, watchLock } from './lock_holders.js';
 import { holdLock } from './lock_stream.js';
 import { countMessages, enqueue } from './queues.js';
 import { count, get, getMany, range } from './reads.js';
+import { renewClaims, settleClaims } from './receipts.js';
 import { ResponseStream } from './response_stream.js';
 import { StartQueue } from './start_queue.js';
 import { runTransaction } from './transaction_stream.js';
-import { deleteKey, deleteRange, increment, put, write } from './writes.js';
+import { deleteKey, deleteRange, increment, put, write, writeAndEnqueue } from './writes.js';
 
 type Serve = (call: GatewayCall) => Promise<void>;
 type ServedCall = GrpcCall & EventEmitter & { readonly cancelled: boolean; sendMetadata(headers: Metadata): void };
@@ -68,6 +69,9 @@ export class Gateway {
       resolveTransaction: this.#unary('write', resolveTransaction, unqueued),
       enqueue: this.#unary('write', enqueue, transactionWeight),
       countMessages: this.#unary('read', countMessages),
+      writeAndEnqueue: this.#unary('write', writeAndEnqueue, transactionWeight),
+      renewClaims: this.#unary('write', renewClaims, unqueued),
+      settleClaims: this.#unary('write', settleClaims, unqueued),
       renewLease: this.#unary('write', renewLease, unqueued),
       releaseLease: this.#unary('write', releaseLease, unqueued),
       getLock: this.#unary('read', getLock),

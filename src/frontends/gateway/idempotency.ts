@@ -9,6 +9,7 @@ import {
   EnqueueRequest,
   EnqueueResponse,
   type MutationResult,
+  NewMessage,
   type ResolveTransactionRequest,
   type ResolveTransactionResponse,
   WriteRequest,
@@ -35,10 +36,13 @@ export async function writeOnce(
   call: GatewayCall,
   client: KeyspaceClient,
   request: WriteRequest,
+  messages: readonly NewMessage[],
   plan: WritePlan,
 ): Promise<WriteResponse> {
   const key = toRecordKey([call.user, request.idempotencyKey]);
-  const header = toHeader(WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false }).finish());
+  const encoded = WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false });
+  for (const message of messages) encoded.bytes(NewMessage.encode(message).finish());
+  const header = toHeader(encoded.finish());
   // The results of these mutations depend on the entries, and must be known before the commit.
   const readKeys = plan.mutations.filter(({ type }) => type !== 'set').map((mutation) => mutation.key);
   const body = async (transaction: RawTransaction): Promise<WriteResponse> => {
@@ -73,7 +77,13 @@ async function apply(transaction: RawTransaction, request: WriteRequest, plan: W
     const counter = mutation.type === 'fold' ? must(await transaction.getEntry(mutation.key), 'a counter') : null;
     results.push({ found, counter: counter === null ? '0' : String(codecs.counter.decode(counter.value)) });
   }
-  return { applied: true, revision: 0, failedChecks: [], lostLocks: [], results };
+  return {
+    applied: true,
+    revision: 0,
+    failedChecks: [],
+    lostLocks: [],
+    results: results.slice(0, request.mutations.length),
+  };
 }
 
 /** Like writeOnce(). The record has the EnqueueResponse. @throws SkerryError */

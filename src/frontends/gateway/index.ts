@@ -13,8 +13,8 @@
  * belong to keyspaces, so the shard leaders apply them as for any other client.
  *
  * The gateway keeps no state that a caller would miss at another store. Idempotency records, locks and
- * messages are entries of the keyspace, and page tokens and cursors are self-contained. A transaction whose
- * store fails begins again. See docs/grpc.md for the user guide.
+ * messages are entries of the keyspace. Page tokens, cursors and receipts are self-contained. A transaction
+ * whose store fails begins again. See docs/grpc.md for the user guide.
  */
 export { Gateway } from './gateway.js';
 export type { GatewayOptions } from './gateway_call.js';

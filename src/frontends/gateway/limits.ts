@@ -69,6 +69,15 @@ export const transactionTimeoutMsMax = 30 * 60_000;
 export const halfCloseWaitMs = 1_000;
 /** The delays in the retry policy of a consumer, which stay in memory while it runs. */
 export const backoffStepsMax = 1_000;
+/**
+ * A consumer claims nothing while the values of its unfinished messages have this size. Each renewal rewrites
+ * them.
+ */
+export const claimedBytesMax = 64 * 1024 * 1024;
+/** The same for the values that its connection has not accepted yet, which are all that the store holds. */
+export const unsentDeliveryBytesMax = 4 * 1024 * 1024;
+/** How long the end of a consumer's stream waits for its messages to be released. */
+export const releaseWaitMs: number = closeGraceMs / 2;
 /** A message stores its tag in one byte. */
 export const tagMax = 255;
 

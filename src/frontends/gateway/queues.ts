@@ -3,16 +3,21 @@ import { codecs } from '../../client/kv/codecs.js';
 import { invalidArgument } from '../../client/errors.js';
 import type { Key } from '../../client/kv/key_codec.js';
 import { ValueCodec } from '../../client/kv/value_codec.js';
+import type { StoredMessage } from '../../client/recipes/queue/message_codec.js';
 import { Queue } from '../../client/recipes/queue/queue.js';
+import type { ConsumerSettings } from '../../client/recipes/queue/queue_consumer.js';
 import { newMessageId, type QueueMutation } from '../../client/recipes/queue/queue_layout.js';
+import type { ConsumeOptions } from '../../client/recipes/queue/types.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import type { GatewayCall } from './gateway_call.js';
 import { enqueueOnce } from './idempotency.js';
-import { requestWritesMax, tagMax } from './limits.js';
+import { backoffStepsMax, requestWritesMax, tagMax } from './limits.js';
 import { checkElementCount, decodeName } from './write_plan.js';
 
-export interface StoredPayload {
+export type GatewayConsumerSettings = ConsumerSettings<StoredMessage>;
+
+interface StoredPayload {
   readonly tag: number;
   readonly value: Buffer;
 }
@@ -31,7 +36,7 @@ class StoredValues extends ValueCodec {
 const values = new StoredValues(codecs.bytes, null);
 
 /** Returns a queue of the client whose messages are neither encoded nor decoded. */
-export function openQueue(scope: Scope, name: Key): Queue<StoredPayload> {
+function openQueue(scope: Scope, name: Key): Queue<StoredPayload> {
   return new Queue({ ...scope, values }, name);
 }
 
@@ -41,6 +46,35 @@ export function toEnqueueMutations(scope: Scope, message: wire.NewMessage, id = 
   if (tag > tagMax) throw invalidArgument('tag', 'OUT_OF_RANGE', `tag must be from 0 to ${tagMax}`);
   const stored = { tag, value: asBuffer(value) };
   return openQueue(scope, decodeName(queue, 'queue')).toMutations(stored, { delay: delayMs }, id);
+}
+
+/** Validates the settings of a consumer, and requires the grants on its queues. @throws SkerryError */
+export function authorizeConsumer(call: GatewayCall, scope: Scope, start: wire.StartConsumer): GatewayConsumerSettings {
+  const queue = openQueue(scope, decodeName(start.queue, 'queue'));
+  const options = toConsumeOptions(start);
+  const deadLetter = options.deadLetter === undefined ? queue.deadLetters.name : options.deadLetter;
+  const written = deadLetter === null ? [queue.name] : [queue.name, deadLetter];
+  call.require({ of: 'keys', grant: 'write', keys: written.map((name) => scope.keys.queuePrefix(name)) });
+  call.require({ of: 'keys', grant: 'read', keys: [scope.keys.queuePrefix(queue.name)] });
+  return queue.toConsumerSettings(options);
+}
+
+function toConsumeOptions(start: wire.StartConsumer): ConsumeOptions {
+  const { concurrency, visibilityTimeoutMs, maxAttempts, backoffMs, deadLetterQueue, discardDeadLetters } = start;
+  checkElementCount('backoff_ms', backoffMs.length, backoffStepsMax);
+  const named = deadLetterQueue.length === 0 ? undefined : decodeName(deadLetterQueue, 'dead_letter_queue');
+  if (discardDeadLetters && named !== undefined) {
+    const message = 'set either dead_letter_queue or discard_dead_letters';
+    throw invalidArgument('dead_letter_queue', 'CONTRADICTORY', message);
+  }
+  return {
+    concurrency: concurrency === 0 ? undefined : concurrency,
+    visibilityTimeout: visibilityTimeoutMs === 0 ? undefined : visibilityTimeoutMs,
+    renew: !start.noRenew,
+    maxAttempts: maxAttempts === 0 ? undefined : maxAttempts,
+    backoff: backoffMs.length === 0 ? undefined : backoffMs,
+    deadLetter: discardDeadLetters ? null : named,
+  };
 }
 
 export async function enqueue(call: GatewayCall, request: wire.EnqueueRequest): Promise<wire.EnqueueResponse> {

@@ -16,28 +16,29 @@ export type PlannedMutation = ClientMutation & { readonly key: Buffer };
 export interface WritePlan {
   /** The checks of the request, followed by one for each lock in `holding`. */
   readonly checks: readonly Check[];
+  /** The mutations of the request, followed by those that enqueue its messages. */
   readonly mutations: readonly PlannedMutation[];
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function planWrite(request: WriteRequest): WritePlan {
+export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutation[]): WritePlan {
   checkUniqueText('idempotency_key', request.idempotencyKey);
   // An oversized write is rejected before any work is done for each of its keys.
-  checkTransactionSize(request.mutations.length, 0);
+  checkTransactionSize(request.mutations.length + enqueued.length, 0);
   const checks = request.checks.map(({ key, revision }) => ({
     key: validateKey(key),
     revision: validateRevision(revision),
   }));
   for (const held of request.holding) checks.push(toHeldCheck(held));
   const mutations = request.mutations.map(toClientMutation);
-  if (checks.length + mutations.length === 0) {
+  if (checks.length + mutations.length + enqueued.length === 0) {
     throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
   }
   if (!request.reservedKeys && mutations.some(({ key }) => isReserved(key))) throw reservedKeyError('key');
   if (mutations.length > 1 && new Set(mutations.map(({ key }) => toMapKey(key))).size < mutations.length) {
     throw invalidArgument('mutations', 'DUPLICATE_KEY', 'a write can change each key once: combine its mutations');
   }
-  return { checks, mutations };
+  return { checks, mutations: mutations.concat(enqueued) };
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */

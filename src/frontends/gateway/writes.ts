@@ -1,23 +1,33 @@
 import { must } from '../../base/assert.js';
 import { unboundedError } from '../../client/core/arguments.js';
+import { invalidArgument } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { GatewayCall } from './gateway_call.js';
 import { writeOnce } from './idempotency.js';
 import { selectRange } from './key_selection.js';
-import { planWrite, toRejection } from './write_plan.js';
+import { requestWritesMax } from './limits.js';
+import { toEnqueueMutations } from './queues.js';
+import { checkElementCount, planWrite, toRejection } from './write_plan.js';
 
-export async function write(call: GatewayCall, request: wire.WriteRequest): Promise<wire.WriteResponse> {
-  const { client } = await call.open(request.keyspace);
-  const plan = planWrite(request);
+export async function write(
+  call: GatewayCall,
+  request: wire.WriteRequest,
+  messages: readonly wire.NewMessage[] = [],
+): Promise<wire.WriteResponse> {
+  const scope = await call.open(request.keyspace);
+  const { client } = scope;
+  checkElementCount('messages', messages.length, requestWritesMax);
+  const enqueued = messages.flatMap((message) => toEnqueueMutations(scope, message));
+  const plan = planWrite(request, enqueued);
   const { checks, mutations } = plan;
   call.require({ of: 'keys', grant: 'write', keys: mutations.map(toKey) });
   // The response has the new value of a counter.
   const read = [...checks, ...mutations.filter(({ type }) => type === 'fold')];
   call.require({ of: 'keys', grant: 'read', keys: read.map(toKey) });
   // A write of checks alone is safe to repeat, and its caller may lack the grant to store anything.
-  if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, plan);
+  if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, messages, plan);
   // A report makes the store read each entry.
   const report = mutations.some(({ type }) => type !== 'set');
   const outcome = await client.write({ checks, mutations, report }, call.operationOptions());
@@ -26,12 +36,20 @@ export async function write(call: GatewayCall, request: wire.WriteRequest): Prom
     const failed = checks.flatMap(({ key }, at) => (conflicts.has(toMapKey(key)) ? at : []));
     return toRejection(request, failed);
   }
-  const results = mutations.map(({ type }, at) => {
+  const results = mutations.slice(0, request.mutations.length).map(({ type }, at) => {
     if (type === 'set') return { found: false, counter: '0' };
     const { found, counter } = must(outcome.findings[at], 'the result of each mutation');
     return { found, counter: type === 'fold' ? String(codecs.counter.decode(counter)) : '0' };
   });
   return { applied: true, revision: outcome.revision, failedChecks: [], lostLocks: [], results };
+}
+
+export async function writeAndEnqueue(
+  call: GatewayCall,
+  request: wire.WriteAndEnqueueRequest,
+): Promise<wire.WriteAndEnqueueResponse> {
+  if (request.write === undefined) throw invalidArgument('write', 'MISSING', 'pass a write, which may be empty');
+  return { write: await write(call, request.write, request.messages) };
 }
 
 export function put(call: GatewayCall, request: wire.PutRequest): Promise<wire.PutResponse> {

@@ -205,13 +205,15 @@ export class GatewayDriver extends LocalWorker {
     const stream = this.#startDuplex(service.consume);
     const read = readerOf<wire.ConsumeResponse>(stream);
     const start = wire.StartConsumer.create({ keyspace: this.#keyspace, queue, visibilityTimeoutMs, heartbeatMs });
-    stream.write({ request: { $case: 'start', value: start } });
-    const confirm = (): boolean => stream.write({ request: { $case: 'confirm', value: true } });
+    const send = (request: wire.ConsumeRequest['request']): boolean =>
+      stream.write({ request, unfinished: [], finished: [] });
+    send({ $case: 'start', value: start });
+    const confirm = (): boolean => send({ $case: 'confirm', value: true });
     const confirmations = setInterval(confirm, visibilityTimeoutMs / 4).unref();
     stream.once('status', () => clearInterval(confirmations));
     let deliveryId = 0;
     const next = async (): Promise<string | null> => {
-      if (deliveryId !== 0) stream.write({ request: { $case: 'ack', value: deliveryId } });
+      if (deliveryId !== 0) send({ $case: 'ack', value: deliveryId });
       for (;;) {
         const { response } = await read();
         if (response?.$case !== 'delivery') continue;
@@ -221,8 +223,9 @@ export class GatewayDriver extends LocalWorker {
     };
     const cancel = (): void => {
       clearInterval(confirmations);
-      stream.write({ request: { $case: 'stop', value: true } });
-      stream.end({ request: { $case: 'fail', value: { deliveryId, error: 'cancelled' } } });
+      send({ $case: 'stop', value: true });
+      send({ $case: 'fail', value: { deliveryId, error: 'cancelled' } });
+      stream.end();
     };
     return this.addStream(id, { next, cancel });
   }

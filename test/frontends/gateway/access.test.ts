@@ -49,6 +49,8 @@ t.test('every call needs a known caller', async (t) => {
       ...[() => caller.getMany([]), () => caller.count(), () => caller.deleteRange({}), () => caller.resolve('id')],
       ...[() => caller.transaction(null).next(), () => caller.consume('q').next(), () => caller.enqueue({})],
       ...[() => caller.countMessages('q'), () => caller.renewLease([]), () => caller.releaseLease([])],
+      ...[() => caller.renewClaims({}, []), () => caller.settleClaims({}, [])],
+      () => caller.writeAndEnqueue({ write: {} }),
       ...[() => caller.getLock('l'), () => caller.watchLock('l').next()],
     ];
     for (const call of calls) await assertRejects(t, call, { status: 'UNAUTHENTICATED' });
@@ -104,6 +106,27 @@ t.test('the calls on ranges, queues, leases and holders need their grants', asyn
   }
   await assertRejects(t, owner.getLock('other'), denied('read'));
   await assertRejects(t, writer.watchLock('own/job').next(), denied('read'));
+});
+
+t.test('a receipt needs the grants of a consumer, and reaches no other queue', async (t) => {
+  await kv.enqueue('other', 1);
+  const unrestricted = new Caller(t, (await gatewayFor(t, cluster)).address);
+  const { receipt } = await unrestricted.consume('other', { willAccept: true }).nextDelivery();
+  const settlements = [{ receipt, outcome: { $case: 'ack', value: true } } as const];
+  const queue = bytes('own/q');
+  for (const [caller, consumer, grant] of [
+    [owner, { queue: bytes('other') }, 'write'],
+    [owner, { queue, deadLetterQueue: bytes('other') }, 'write'],
+    [reader, { queue }, 'write'],
+    [writer, { queue }, 'read'],
+  ] as const) {
+    await assertRejects(t, caller.renewClaims(consumer, [receipt]), denied(grant));
+    await assertRejects(t, caller.settleClaims(consumer, settlements), denied(grant));
+  }
+  t.equal((await owner.renewClaims({ queue }, [receipt]))[0]?.validForMs, 0);
+  await owner.settleClaims({ queue }, settlements);
+  await assertRejects(t, owner.writeAndEnqueue({ write: {}, messages: [messageOf('other', 1)] }), denied('write'));
+  t.equal(await kv.queue('other').count(), 1);
 });
 
 t.test('each request of a transaction needs its grants', async (t) => {

@@ -17,7 +17,6 @@ import {
   incrementOf,
   messageOf,
   putOf,
-  type Responses,
   text,
   type TransactionStream,
 } from './support.js';
@@ -43,13 +42,6 @@ async function begin(options: Partial<wire.BeginTransaction> = {}, caller = firs
   const transaction = caller.transaction(options);
   await transaction.attempt();
   return transaction;
-}
-
-async function nextDelivery(consumer: Responses<wire.ConsumeResponse>): Promise<wire.Delivery> {
-  for (;;) {
-    const { response } = must(await consumer.next(), 'a response');
-    if (response?.$case === 'delivery') return response.value;
-  }
 }
 
 t.test('a transaction sees its own writes, and commits them with its messages', async (t) => {
@@ -249,14 +241,15 @@ t.test('a consumer retries a message of JavaScript, makes it a dead letter, and 
     [1, ''],
     [2, 'error 1'],
   ] as const) {
-    const delivery = await nextDelivery(consumer);
+    const delivery = await consumer.nextDelivery();
     assertMatch(t, delivery, { id, value: bytes('{"order":7}'), tag: 1, attempt, lastError });
-    consumer.call.write({ request: { $case: 'fail', value: { ...delivery, error: `error ${attempt}` } } });
+    consumer.send({ $case: 'fail', value: { ...delivery, error: `error ${attempt}` } });
   }
   await kv.enqueue('jobs', 'good');
-  const { deliveryId } = await nextDelivery(consumer);
-  consumer.call.write({ request: { $case: 'stop', value: true } });
-  t.equal(await consumer.exchange({ request: { $case: 'ack', value: deliveryId } }), null);
+  const { deliveryId } = await consumer.nextDelivery();
+  consumer.send({ $case: 'stop', value: true });
+  consumer.send({ $case: 'ack', value: deliveryId });
+  t.equal(await consumer.next(), null);
   t.equal(await first.countMessages('jobs'), 0);
   t.equal(await first.countMessages(KeyCodec.whole.encode(['jobs', 'dead'])), 1);
   assertMatch(t, (await kv.queue('jobs').deadLetters.list().next()).value, {
@@ -269,9 +262,10 @@ t.test('a consumer retries a message of JavaScript, makes it a dead letter, and 
 t.test('the message of a consumer that leaves stays hidden, and a silent consumer is ended', async (t) => {
   await kv.enqueue('jobs', 1);
   const leaving = first.consume('jobs', { visibilityTimeoutMs: 600_000 });
-  await nextDelivery(leaving);
-  await assertRejects(t, leaving.exchange({ request: { $case: 'ack', value: 9 } }), invalid('UNKNOWN_VALUE'));
-  await assertRejects(t, nextDelivery(second.consume('jobs', { visibilityTimeoutMs: 1_000 })), {
+  await leaving.nextDelivery();
+  leaving.send({ $case: 'ack', value: 9 });
+  await assertRejects(t, leaving.next(), invalid('UNKNOWN_VALUE'));
+  await assertRejects(t, second.consume('jobs', { visibilityTimeoutMs: 1_000 }).nextDelivery(), {
     status: 'DEADLINE_EXCEEDED',
     info: { reason: 'CONSUMER_SILENT', retryable: 'true' },
   });

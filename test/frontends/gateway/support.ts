@@ -12,6 +12,7 @@ import {
 } from '@grpc/grpc-js';
 import type { Test } from 'tap';
 import { unrestricted } from '../../../src/access/authenticator.js';
+import { must } from '../../../src/base/assert.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Gateway, type GatewayOptions } from '../../../src/frontends/gateway/index.js';
@@ -129,6 +130,28 @@ export class TransactionStream extends Duplex<wire.TransactionRequest, wire.Tran
 
   commit(writes?: TransactionWrites): Promise<wire.TransactionResponse['response']> {
     return this.send({ $case: 'commit', value: true }, writes);
+  }
+}
+
+type ConsumerStep = NonNullable<wire.ConsumeRequest['request']>;
+type Consumer = wire.DeepPartial<wire.StartConsumer> | undefined;
+
+export class ConsumerStream extends Duplex<wire.ConsumeRequest, wire.ConsumeResponse> {
+  send(request: ConsumerStep, finished: Uint8Array[] = []): void {
+    this.call.write({ request, unfinished: [], finished });
+  }
+
+  async nextDelivery(): Promise<wire.Delivery> {
+    for (;;) {
+      const { response } = must(await this.next(), 'a response');
+      if (response?.$case === 'delivery') return response.value;
+    }
+  }
+
+  /** Returns the next response. */
+  async accept({ deliveryId }: wire.Delivery): Promise<wire.ConsumeResponse['response']> {
+    this.send({ $case: 'accept', value: deliveryId });
+    return (await this.next())?.response;
   }
 }
 
@@ -260,15 +283,28 @@ export class Caller {
     return new TransactionStream(call);
   }
 
-  consume(queue: string, rest: Partial<wire.StartConsumer> = {}): Duplex<wire.ConsumeRequest, wire.ConsumeResponse> {
+  consume(queue: string, rest: Partial<wire.StartConsumer> = {}, unfinished: Uint8Array[] = []): ConsumerStream {
     const { path, requestSerialize, responseDeserialize } = service.consume;
     const call = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#metadata);
     const value = wire.StartConsumer.create({ keyspace: this.#keyspace, queue: bytes(queue), ...rest });
-    call.write({ request: { $case: 'start', value } });
-    return new Duplex(call);
+    call.write({ request: { $case: 'start', value }, unfinished, finished: [] });
+    return new ConsumerStream(call);
   }
 
-  #call<Request extends { keyspace: string }, Response>(
+  async renewClaims(consumer: Consumer, receipts: Uint8Array[]): Promise<wire.Claim[]> {
+    return (await this.#call(service.renewClaims, wire.RenewClaimsRequest.create({ consumer, receipts }))).claims;
+  }
+
+  async settleClaims(consumer: Consumer, settlements: wire.Settlement[]): Promise<void> {
+    await this.#call(service.settleClaims, wire.SettleClaimsRequest.create({ consumer, settlements }));
+  }
+
+  async writeAndEnqueue(request: wire.DeepPartial<wire.WriteAndEnqueueRequest>): Promise<wire.WriteResponse> {
+    const response = await this.#call(service.writeAndEnqueue, wire.WriteAndEnqueueRequest.create(request));
+    return must(response.write, 'an outcome');
+  }
+
+  #call<Request extends object, Response>(
     { path, requestSerialize, responseDeserialize }: Method<Request, Response>,
     request: Request,
     options: CallOptions = { deadline: Date.now() + 60_000 },
@@ -297,8 +333,8 @@ export class Caller {
     );
   }
 
-  #address<Request extends { keyspace: string }>(request: Request): Request {
-    return request.keyspace === '' ? { ...request, keyspace: this.#keyspace } : request;
+  #address<Request extends object>(request: Request): Request {
+    return 'keyspace' in request && request.keyspace === '' ? { ...request, keyspace: this.#keyspace } : request;
   }
 }
 

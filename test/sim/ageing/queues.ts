@@ -107,11 +107,12 @@ export class Queues extends Lanes {
   async #consumeRemotely(name: string, lifeMs: number): Promise<void> {
     const options = { concurrency: 3, visibilityTimeoutMs: visibilityTimeout, maxAttempts, backoffMs: backoff };
     const value = wire.StartConsumer.create({ keyspace: workKeyspace, queue: Buffer.from(name), ...options });
-    const call = GatewayExchange.open(this.cluster, this.prng, 'consume', { request: { $case: 'start', value } });
+    const first = wire.ConsumeRequest.create({ request: { $case: 'start', value } });
+    const call = GatewayExchange.open(this.cluster, this.prng, 'consume', first);
     if (call === null) return;
     const { clock } = this.cluster;
     for (let atMs = 0; atMs < lifeMs; atMs += visibilityTimeout / 2) {
-      clock.addTimer(atMs, () => call.send({ request: { $case: 'confirm', value: true } }));
+      clock.addTimer(atMs, () => call.send(wire.ConsumeRequest.create({ request: { $case: 'confirm', value: true } })));
     }
     clock.addTimer(lifeMs, () => call.cancel());
     for (let next = await call.receive(); next !== null; next = await call.receive()) {
@@ -122,7 +123,7 @@ export class Queues extends Lanes {
       const request = succeeds
         ? ({ $case: 'ack', value: deliveryId } as const)
         : ({ $case: 'fail', value: { deliveryId, error: 'the handler fails' } } as const);
-      clock.addTimer(this.prng.random() * 1_000, () => call.send({ request }));
+      clock.addTimer(this.prng.random() * 1_000, () => call.send(wire.ConsumeRequest.create({ request })));
     }
   }
 }

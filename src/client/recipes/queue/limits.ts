@@ -22,6 +22,10 @@ export const visibilityTimeoutMsDefault = 30_000;
 export const visibilityTimeoutMsMax = 24 * 60 * 60 * 1000;
 /** The fraction of the visibility timeout after which a lease is renewed. One renewal may fail. */
 export const renewalShare = 1 / 3;
+/** The steps per visibility timeout in which Claims moves a due time. All stores must use the same number. */
+export const renewalSteps = 8;
+/** How often a change of a claim is repeated after another call has changed that claim first. */
+export const claimRacesMax = 4;
 /** The default retry policy. Its attempts span between four and nine minutes. */
 export const attemptsDefault = 10;
 export const redeliveryDelays: DelayBounds = { firstMs: 1_000, maxMs: 5 * 60 * 1000 };

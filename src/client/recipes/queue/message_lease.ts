@@ -1,20 +1,19 @@
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { SkerryError } from '../../errors.js';
 import { renewalShare } from './limits.js';
-import type { MessageRow } from './message_row.js';
 
 interface LeaseOptions {
   readonly runtime: Runtime;
   readonly visibilityTimeoutMs: number;
   readonly renew: boolean;
+  /** Hides the message until about `dueMs`. Returns the actual time, or null if the message was taken. */
+  extend(dueMs: number): Promise<number | null>;
   /** Receives the error of a renewal, which is then retried. */
   report(error: unknown): void;
 }
 
 /** Keeps a claimed message invisible to other consumers while its handler runs. */
 export class MessageLease {
-  readonly #row: MessageRow;
-  readonly #value: Buffer;
   readonly #options: LeaseOptions;
   readonly #lost = new AbortController();
   #expiry: TimerHandle | null = null;
@@ -23,9 +22,7 @@ export class MessageLease {
   #isEnded = false;
 
   /** `dueMs` is the wall time until which the claim has hidden the message. */
-  constructor(row: MessageRow, value: Buffer, dueMs: number, options: LeaseOptions) {
-    this.#row = row;
-    this.#value = value;
+  constructor(dueMs: number, options: LeaseOptions) {
     this.#options = options;
     this.#expireAt(dueMs);
     this.#scheduleRenewal();
@@ -64,9 +61,10 @@ export class MessageLease {
   }
 
   async #renew(): Promise<void> {
-    const dueMs = this.#options.runtime.wallMs() + this.#options.visibilityTimeoutMs;
+    const { runtime, visibilityTimeoutMs } = this.#options;
     try {
-      if (await this.#row.move(dueMs, this.#value)) this.#expireAt(dueMs);
+      const dueMs = await this.#options.extend(runtime.wallMs() + visibilityTimeoutMs);
+      if (dueMs !== null) this.#expireAt(dueMs);
       else this.abort(expiredError());
     } catch (error) {
       this.#options.report(error);

@@ -22,6 +22,10 @@ export class MessageRow {
     this.#current = { key, revision };
   }
 
+  get revision(): number {
+    return this.#current.revision;
+  }
+
   /** Changes the due time and the value. Returns false if another consumer has taken the message. */
   async move(dueMs: number, value: Buffer): Promise<boolean> {
     const key = this.#layout.messageKey(this.id, dueMs);

@@ -16,7 +16,7 @@ import { copyKey, type Key, type KeyPart, toParts } from '../../kv/key_codec.js'
 import { isUnreadable } from '../../kv/unreadable.js';
 import * as limits from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
-import { QueueConsumer } from './queue_consumer.js';
+import { type ConsumerSettings, QueueConsumer } from './queue_consumer.js';
 import { newMessageId, QueueLayout, type QueueMutation } from './queue_layout.js';
 import { validateBackoff, validateDelay, withRetryPolicy } from './retry_policy.js';
 import type { ConsumeOptions, Consumer, EnqueueOptions, ListedMessage, MessageHandler, QueueMessage } from './types.js';
@@ -103,19 +103,12 @@ export class Queue<T = unknown> {
    */
   consume(handler: MessageHandler<T>, options: ConsumeOptions = noOptions): Consumer {
     checkOptionNames(options, consumeOptionNames);
-    const { client, runtime, consumers } = this.#scope;
-    const { concurrency = 1, visibilityTimeout = limits.visibilityTimeoutMsDefault, renew = true } = options;
-    const { maxAttempts = limits.attemptsDefault, backoff, onError = warn } = options;
+    const { consumers } = this.#scope;
+    const { onError = warn } = options;
     for (const [field, provided] of Object.entries({ handler, onError })) {
       if (typeof provided !== 'function') throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a function`);
       rejectGenerator(provided, field);
     }
-    const policy = {
-      maxAttempts: validatePositiveInteger(maxAttempts, 'maxAttempts', limits.attemptsMax),
-      backoff: backoff === undefined ? undefined : validateBackoff(backoff),
-      deadLetters: this.#deadLetterLayout(options.deadLetter),
-    };
-    const { visibilityTimeoutMsMin, visibilityTimeoutMsMax } = limits;
     const notify = (error: unknown, messageId?: string): void => {
       try {
         // An asynchronous onError fails by rejecting.
@@ -127,18 +120,7 @@ export class Queue<T = unknown> {
       }
     };
     const consumer = new QueueConsumer<StoredMessage>({
-      client,
-      runtime,
-      layout: this.#layout,
-      format: withRetryPolicy(policy, runtime),
-      concurrency: validatePositiveInteger(concurrency, 'concurrency', limits.concurrencyMax),
-      visibilityTimeoutMs: validateWholeNumber(
-        visibilityTimeout,
-        'visibilityTimeout',
-        visibilityTimeoutMsMin,
-        visibilityTimeoutMsMax,
-      ),
-      renew,
+      ...this.toConsumerSettings(options),
       handle: async (stored, id, signal) => {
         try {
           await handler({ ...toEnvelope(stored, id), value: this.#scope.values.decode(stored) as T, signal });
@@ -167,6 +149,33 @@ export class Queue<T = unknown> {
       return consumer.isCalledByHandler() ? Promise.race([done, consumer.waitForOtherHandlers()]) : done;
     };
     return { done, stop, [Symbol.asyncDispose]: stop };
+  }
+
+  /** @internal Validates the options of a consumer, and fills in their defaults. */
+  toConsumerSettings(options: ConsumeOptions): ConsumerSettings<StoredMessage> {
+    const { client, runtime } = this.#scope;
+    const { concurrency = 1, visibilityTimeout = limits.visibilityTimeoutMsDefault, renew = true } = options;
+    const { maxAttempts = limits.attemptsDefault, backoff } = options;
+    const policy = {
+      maxAttempts: validatePositiveInteger(maxAttempts, 'maxAttempts', limits.attemptsMax),
+      backoff: backoff === undefined ? undefined : validateBackoff(backoff),
+      deadLetters: this.#deadLetterLayout(options.deadLetter),
+    };
+    const { visibilityTimeoutMsMin, visibilityTimeoutMsMax } = limits;
+    return {
+      client,
+      runtime,
+      layout: this.#layout,
+      format: withRetryPolicy(policy, runtime),
+      concurrency: validatePositiveInteger(concurrency, 'concurrency', limits.concurrencyMax),
+      visibilityTimeoutMs: validateWholeNumber(
+        visibilityTimeout,
+        'visibilityTimeout',
+        visibilityTimeoutMsMin,
+        visibilityTimeoutMsMax,
+      ),
+      renew,
+    };
   }
 
   /** Counts the messages, including those that are delayed or being handled. It is not a snapshot. */

@@ -7,7 +7,7 @@ import type { ClientMutation } from '../../core/mutations.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import type { KeyChange } from '../../core/watch/watch_part.js';
 import { ClaimSpread } from './claim_spread.js';
-import { claimsMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
+import { claimsMax, messageBytesMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
 import { expiredError, MessageLease } from './message_lease.js';
 import { MessageRow } from './message_row.js';
 import type { QueueLayout } from './queue_layout.js';
@@ -22,7 +22,7 @@ export interface MessageFormat<M> {
   deadLetter(message: M, error: unknown, id: Buffer): ClientMutation[];
 }
 
-export interface QueueConsumerOptions<M> {
+export interface ConsumerSettings<M> {
   readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   readonly layout: QueueLayout;
@@ -31,8 +31,26 @@ export interface QueueConsumerOptions<M> {
   readonly visibilityTimeoutMs: number;
   /** Whether leases are renewed while their handlers run. */
   readonly renew: boolean;
-  /** Handles a message. The attempt has failed if this rejects. */
-  handle(message: M, id: Buffer, signal: AbortSignal): Promise<void>;
+}
+
+/** Handles a message. The attempt has failed if this rejects. */
+type Handle<M> = (message: M, id: Buffer, signal: AbortSignal) => Promise<void>;
+
+/** A claimed message. `settled` resolves when it no longer occupies the consumer. */
+export interface Handling {
+  readonly lease: MessageLease;
+  readonly settled: Promise<void>;
+}
+
+/** Passes messages on to another process, and takes over their renewal and their outcome. */
+export interface MessageRelay<M> {
+  /** Returns how much may be claimed now. After that has grown, the relay must wake the consumer. */
+  findCapacity(): { readonly messages: number; readonly bytes: number };
+  take(message: M, row: MessageRow, dueMs: number, report: (error: unknown) => void): Handling;
+}
+
+export interface QueueConsumerOptions<M> extends ConsumerSettings<M> {
+  readonly handle: Handle<M> | MessageRelay<M>;
   /** Receives a failure of the cluster that the consumer will retry, once per outage and error code. */
   warn(error: SkerryError): void;
 }
@@ -79,8 +97,8 @@ export class QueueConsumer<M> {
   /** The functions that resolve the stop() of a handler, once only such handlers are left. */
   readonly #stoppingHandlers: (() => void)[] = [];
   /** Calls a handler from a frame that isCalledByHandler() recognizes. */
-  readonly #callHandler: QueueConsumerOptions<M>['handle'] = async (message, id, signal) => {
-    await this.#options.handle(message, id, signal);
+  readonly #callHandler = async (handle: Handle<M>, ...delivery: Parameters<Handle<M>>): Promise<void> => {
+    await handle(...delivery);
   };
   readonly #handlerFrame = nameFrame(this.#callHandler);
   #failure: { readonly error: unknown } | null = null;
@@ -89,6 +107,8 @@ export class QueueConsumer<M> {
   #isWoken = false;
   /** True if the last poll tried to claim every due message. */
   #isDrained = false;
+  /** The largest message of the last poll, from which the next one estimates how many to read. */
+  #messageBytes = messageBytesMax;
   #watchRetry: TimerHandle | null = null;
   #interruptWait: () => void = () => undefined;
   #resumeNotifications: () => void = () => undefined;
@@ -135,7 +155,7 @@ export class QueueConsumer<M> {
     this.#stopped.abort();
     this.#watchRetry?.cancel();
     this.#resumeNotifications();
-    this.#wake();
+    this.wake();
   }
 
   isCalledByHandler(): boolean {
@@ -171,7 +191,8 @@ export class QueueConsumer<M> {
     }
   }
 
-  #wake(): void {
+  /** Makes the consumer poll again. */
+  wake(): void {
     this.#isWoken = true;
     this.#interruptWait();
   }
@@ -202,7 +223,7 @@ export class QueueConsumer<M> {
         if (done === true || isStopped()) return;
         if (isFirst) this.#deletePermanentNotifications(changes);
         failures = 0;
-        this.#wake();
+        this.wake();
         await new Promise<void>((resolve) => (this.#resumeNotifications = resolve));
       }
     } catch (error) {
@@ -228,9 +249,10 @@ export class QueueConsumer<M> {
 
   /** Claims due messages for the free slots. Returns the time until the next poll, in milliseconds. */
   async #poll(): Promise<number> {
-    const { client, layout, runtime, concurrency } = this.#options;
-    const freeSlots = Math.min(concurrency - this.#deliveries.size, claimsMax);
-    if (freeSlots === 0) return pollIntervalMs;
+    const { client, layout, runtime } = this.#options;
+    const { messages, bytes } = this.#findCapacity();
+    const freeSlots = Math.min(messages, Math.ceil(bytes / this.#messageBytes), claimsMax);
+    if (freeSlots <= 0) return pollIntervalMs;
     const limit = this.#spread.candidates(freeSlots);
     const keys: Buffer[] = [];
     const after = this.#hasSuspect ? this.#lastDeferredKey : undefined;
@@ -248,6 +270,12 @@ export class QueueConsumer<M> {
     return next === undefined ? pollIntervalMs : Math.min(pollIntervalMs, layout.readDueMs(next) - runtime.wallMs());
   }
 
+  #findCapacity(): ReturnType<MessageRelay<M>['findCapacity']> {
+    const { handle, concurrency } = this.#options;
+    if (typeof handle !== 'function') return handle.findCapacity();
+    return { messages: concurrency - this.#deliveries.size, bytes: Infinity };
+  }
+
   get #hasSuspect(): boolean {
     // A handler that hangs beyond its lease must not hold up the other suspects.
     return this.#suspect === 'claiming' || this.#suspect?.signal.aborted === false;
@@ -256,13 +284,20 @@ export class QueueConsumer<M> {
   async #claimAll(keys: readonly Buffer[]): Promise<void> {
     const rows = await this.#options.client.getEntries(keys);
     if (this.#stopped.signal.aborted) return;
-    const claims = await Promise.allSettled(keys.map((key, at) => this.#claim(key, rows[at] ?? null)));
+    const sizes = rows.map((row) => row?.value.length ?? 0);
+    this.#messageBytes = Math.max(1, ...sizes);
+    let fitting = 0;
+    for (let { bytes } = this.#findCapacity(); bytes > 0 && fitting < keys.length;) bytes -= sizes[fitting++] ?? 0;
+    if (fitting < keys.length) this.wake();
+    const claims = await Promise.allSettled(
+      keys.slice(0, fitting).map((key, at) => this.#claim(key, rows[at] ?? null)),
+    );
     let lost = 0;
     for (const claim of claims) {
       if (claim.status === 'rejected') throw claim.reason;
       if (!claim.value) lost++;
     }
-    this.#spread.record(keys.length, lost);
+    this.#spread.record(claims.length, lost);
     this.#reported.clear();
   }
 
@@ -285,7 +320,7 @@ export class QueueConsumer<M> {
     try {
       lease = await this.#lease(row, next.message);
       // The suspects that were deferred for this one need not wait.
-      if (lease === null) this.#wake();
+      if (lease === null) this.wake();
       return lease !== null;
     } finally {
       this.#suspect = lease;
@@ -294,35 +329,51 @@ export class QueueConsumer<M> {
 
   /** Hides a message and starts its handler. Returns null if another consumer was faster. */
   async #lease(row: MessageRow, message: M): Promise<MessageLease | null> {
-    const { format, runtime, visibilityTimeoutMs, renew } = this.#options;
+    const { format, runtime, visibilityTimeoutMs, handle } = this.#options;
     const value = format.encode(message, true);
-    const dueMs = runtime.wallMs() + visibilityTimeoutMs;
+    const dueMs = Math.floor(runtime.wallMs()) + visibilityTimeoutMs;
     if (!(await row.move(dueMs, value)) || this.#isAborted) return null;
     const report = (error: unknown): void => this.#report(error);
-    const lease = new MessageLease(row, value, dueMs, { runtime, visibilityTimeoutMs, renew, report });
+    const { lease, settled } =
+      typeof handle === 'function'
+        ? this.#handleHere(handle, message, row, value, dueMs)
+        : handle.take(message, row, dueMs, report);
     this.#deliveries.add(lease);
-    void this.#deliver(row, message, lease)
-      .catch(report)
-      .finally(() => {
-        this.#deliveries.delete(lease);
-        if (this.#suspect === lease) this.#suspect = null;
-        this.#wake();
-      });
+    void settled.catch(report).finally(() => {
+      this.#deliveries.delete(lease);
+      if (this.#suspect === lease) this.#suspect = null;
+      this.wake();
+    });
     return lease;
   }
 
+  #handleHere(handle: Handle<M>, message: M, row: MessageRow, value: Buffer, dueMs: number): Handling {
+    const lease = new MessageLease(dueMs, {
+      ...this.#options,
+      extend: async (untilMs) => ((await row.move(untilMs, value)) ? untilMs : null),
+      report: (error) => this.#report(error),
+    });
+    return { lease, settled: this.#deliver(handle, row, message, lease) };
+  }
+
   /** If the outcome cannot be written, the message is redelivered when its lease expires. */
-  async #deliver(row: MessageRow, message: M, lease: MessageLease): Promise<void> {
-    const { format, runtime } = this.#options;
-    const [outcome] = await Promise.allSettled([this.#callHandler(message, row.id, lease.signal)]);
+  async #deliver(handle: Handle<M>, row: MessageRow, message: M, lease: MessageLease): Promise<void> {
+    const [outcome] = await Promise.allSettled([this.#callHandler(handle, message, row.id, lease.signal)]);
     await lease.end();
     if (this.#isAborted) return;
-    if (outcome.status === 'fulfilled') {
-      await row.remove();
-      return;
-    }
-    const next = format.retry(message, outcome.reason);
-    if (next === null) await row.remove(format.deadLetter(message, outcome.reason, row.id));
-    else await row.move(runtime.wallMs() + next.delayMs, format.encode(next.message, false));
+    if (outcome.status === 'fulfilled') await row.remove();
+    else await recordFailure(this.#options, row, message, outcome.reason);
   }
+}
+
+/** Schedules the next attempt, or stores a dead letter. Returns false if the row has changed. */
+export function recordFailure<M>(
+  { format, runtime }: ConsumerSettings<M>,
+  row: MessageRow,
+  message: M,
+  error: unknown,
+): Promise<boolean> {
+  const next = format.retry(message, error);
+  if (next === null) return row.remove(format.deadLetter(message, error, row.id));
+  return row.move(runtime.wallMs() + next.delayMs, format.encode(next.message, false));
 }

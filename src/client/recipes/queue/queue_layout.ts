@@ -6,7 +6,7 @@ export type QueueMutation = Extract<ClientMutation, { type: 'set' }> & { readonl
 
 const dueBytes = 8;
 const counterBytes = 6;
-const idBytes = 16;
+export const idBytes = 16;
 const noValue = Buffer.alloc(0);
 let lastIdNumber = 0;
 

@@ -2740,6 +2740,102 @@ func (x *EnqueueResponse) GetIds() []string {
 	return nil
 }
 
+type WriteAndEnqueueRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Write         *WriteRequest          `protobuf:"bytes,1,opt,name=write,proto3" json:"write,omitempty"`
+	Messages      []*NewMessage          `protobuf:"bytes,2,rep,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteAndEnqueueRequest) Reset() {
+	*x = WriteAndEnqueueRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteAndEnqueueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteAndEnqueueRequest) ProtoMessage() {}
+
+func (x *WriteAndEnqueueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteAndEnqueueRequest.ProtoReflect.Descriptor instead.
+func (*WriteAndEnqueueRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *WriteAndEnqueueRequest) GetWrite() *WriteRequest {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
+func (x *WriteAndEnqueueRequest) GetMessages() []*NewMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+type WriteAndEnqueueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Write         *WriteResponse         `protobuf:"bytes,1,opt,name=write,proto3" json:"write,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteAndEnqueueResponse) Reset() {
+	*x = WriteAndEnqueueResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteAndEnqueueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteAndEnqueueResponse) ProtoMessage() {}
+
+func (x *WriteAndEnqueueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteAndEnqueueResponse.ProtoReflect.Descriptor instead.
+func (*WriteAndEnqueueResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *WriteAndEnqueueResponse) GetWrite() *WriteResponse {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
 type ConsumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Request:
@@ -2749,14 +2845,17 @@ type ConsumeRequest struct {
 	//	*ConsumeRequest_Fail
 	//	*ConsumeRequest_Confirm
 	//	*ConsumeRequest_Stop
+	//	*ConsumeRequest_Accept
 	Request       isConsumeRequest_Request `protobuf_oneof:"request"`
+	Unfinished    [][]byte                 `protobuf:"bytes,7,rep,name=unfinished,proto3" json:"unfinished,omitempty"`
+	Finished      [][]byte                 `protobuf:"bytes,8,rep,name=finished,proto3" json:"finished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2768,7 +2867,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2781,7 +2880,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ConsumeRequest) GetRequest() isConsumeRequest_Request {
@@ -2836,6 +2935,29 @@ func (x *ConsumeRequest) GetStop() bool {
 	return false
 }
 
+func (x *ConsumeRequest) GetAccept() uint64 {
+	if x != nil {
+		if x, ok := x.Request.(*ConsumeRequest_Accept); ok {
+			return x.Accept
+		}
+	}
+	return 0
+}
+
+func (x *ConsumeRequest) GetUnfinished() [][]byte {
+	if x != nil {
+		return x.Unfinished
+	}
+	return nil
+}
+
+func (x *ConsumeRequest) GetFinished() [][]byte {
+	if x != nil {
+		return x.Finished
+	}
+	return nil
+}
+
 type isConsumeRequest_Request interface {
 	isConsumeRequest_Request()
 }
@@ -2860,6 +2982,10 @@ type ConsumeRequest_Stop struct {
 	Stop bool `protobuf:"varint,5,opt,name=stop,proto3,oneof"`
 }
 
+type ConsumeRequest_Accept struct {
+	Accept uint64 `protobuf:"varint,6,opt,name=accept,proto3,oneof"`
+}
+
 func (*ConsumeRequest_Start) isConsumeRequest_Request() {}
 
 func (*ConsumeRequest_Ack) isConsumeRequest_Request() {}
@@ -2869,6 +2995,8 @@ func (*ConsumeRequest_Fail) isConsumeRequest_Request() {}
 func (*ConsumeRequest_Confirm) isConsumeRequest_Request() {}
 
 func (*ConsumeRequest_Stop) isConsumeRequest_Request() {}
+
+func (*ConsumeRequest_Accept) isConsumeRequest_Request() {}
 
 type StartConsumer struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
@@ -2882,13 +3010,14 @@ type StartConsumer struct {
 	DeadLetterQueue     []byte                 `protobuf:"bytes,8,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
 	DiscardDeadLetters  bool                   `protobuf:"varint,9,opt,name=discard_dead_letters,json=discardDeadLetters,proto3" json:"discard_dead_letters,omitempty"`
 	HeartbeatMs         uint32                 `protobuf:"varint,10,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
+	WillAccept          bool                   `protobuf:"varint,11,opt,name=will_accept,json=willAccept,proto3" json:"will_accept,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
 
 func (x *StartConsumer) Reset() {
 	*x = StartConsumer{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +3029,7 @@ func (x *StartConsumer) String() string {
 func (*StartConsumer) ProtoMessage() {}
 
 func (x *StartConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +3042,7 @@ func (x *StartConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartConsumer.ProtoReflect.Descriptor instead.
 func (*StartConsumer) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StartConsumer) GetKeyspace() string {
@@ -2986,6 +3115,13 @@ func (x *StartConsumer) GetHeartbeatMs() uint32 {
 	return 0
 }
 
+func (x *StartConsumer) GetWillAccept() bool {
+	if x != nil {
+		return x.WillAccept
+	}
+	return false
+}
+
 type FailDelivery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	DeliveryId    uint64                 `protobuf:"varint,1,opt,name=delivery_id,json=deliveryId,proto3" json:"delivery_id,omitempty"`
@@ -2996,7 +3132,7 @@ type FailDelivery struct {
 
 func (x *FailDelivery) Reset() {
 	*x = FailDelivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3144,7 @@ func (x *FailDelivery) String() string {
 func (*FailDelivery) ProtoMessage() {}
 
 func (x *FailDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3157,7 @@ func (x *FailDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailDelivery.ProtoReflect.Descriptor instead.
 func (*FailDelivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FailDelivery) GetDeliveryId() uint64 {
@@ -3046,6 +3182,7 @@ type ConsumeResponse struct {
 	//	*ConsumeResponse_Delivery
 	//	*ConsumeResponse_Expired
 	//	*ConsumeResponse_Warning
+	//	*ConsumeResponse_Accepted
 	Response      isConsumeResponse_Response `protobuf_oneof:"response"`
 	Heartbeat     bool                       `protobuf:"varint,5,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3054,7 +3191,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3203,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3216,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ConsumeResponse) GetResponse() isConsumeResponse_Response {
@@ -3125,6 +3262,15 @@ func (x *ConsumeResponse) GetWarning() string {
 	return ""
 }
 
+func (x *ConsumeResponse) GetAccepted() *AcceptedDelivery {
+	if x != nil {
+		if x, ok := x.Response.(*ConsumeResponse_Accepted); ok {
+			return x.Accepted
+		}
+	}
+	return nil
+}
+
 func (x *ConsumeResponse) GetHeartbeat() bool {
 	if x != nil {
 		return x.Heartbeat
@@ -3152,6 +3298,10 @@ type ConsumeResponse_Warning struct {
 	Warning string `protobuf:"bytes,4,opt,name=warning,proto3,oneof"`
 }
 
+type ConsumeResponse_Accepted struct {
+	Accepted *AcceptedDelivery `protobuf:"bytes,6,opt,name=accepted,proto3,oneof"`
+}
+
 func (*ConsumeResponse_Started) isConsumeResponse_Response() {}
 
 func (*ConsumeResponse_Delivery) isConsumeResponse_Response() {}
@@ -3159,6 +3309,8 @@ func (*ConsumeResponse_Delivery) isConsumeResponse_Response() {}
 func (*ConsumeResponse_Expired) isConsumeResponse_Response() {}
 
 func (*ConsumeResponse_Warning) isConsumeResponse_Response() {}
+
+func (*ConsumeResponse_Accepted) isConsumeResponse_Response() {}
 
 type Delivery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3169,13 +3321,14 @@ type Delivery struct {
 	Attempt       uint32                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	EnqueuedAtMs  uint64                 `protobuf:"varint,6,opt,name=enqueued_at_ms,json=enqueuedAtMs,proto3" json:"enqueued_at_ms,omitempty"`
 	LastError     string                 `protobuf:"bytes,7,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	Receipt       []byte                 `protobuf:"bytes,8,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3187,7 +3340,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3200,7 +3353,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Delivery) GetDeliveryId() uint64 {
@@ -3252,6 +3405,407 @@ func (x *Delivery) GetLastError() string {
 	return ""
 }
 
+func (x *Delivery) GetReceipt() []byte {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+type AcceptedDelivery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DeliveryId    uint64                 `protobuf:"varint,1,opt,name=delivery_id,json=deliveryId,proto3" json:"delivery_id,omitempty"`
+	Claim         *Claim                 `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptedDelivery) Reset() {
+	*x = AcceptedDelivery{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptedDelivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptedDelivery) ProtoMessage() {}
+
+func (x *AcceptedDelivery) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptedDelivery.ProtoReflect.Descriptor instead.
+func (*AcceptedDelivery) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *AcceptedDelivery) GetDeliveryId() uint64 {
+	if x != nil {
+		return x.DeliveryId
+	}
+	return 0
+}
+
+func (x *AcceptedDelivery) GetClaim() *Claim {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+type Claim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Receipt       []byte                 `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	ValidForMs    uint32                 `protobuf:"varint,2,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claim) Reset() {
+	*x = Claim{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claim) ProtoMessage() {}
+
+func (x *Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
+func (*Claim) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *Claim) GetReceipt() []byte {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+func (x *Claim) GetValidForMs() uint32 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+type RenewClaimsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumer      *StartConsumer         `protobuf:"bytes,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Receipts      [][]byte               `protobuf:"bytes,2,rep,name=receipts,proto3" json:"receipts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewClaimsRequest) Reset() {
+	*x = RenewClaimsRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewClaimsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewClaimsRequest) ProtoMessage() {}
+
+func (x *RenewClaimsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewClaimsRequest.ProtoReflect.Descriptor instead.
+func (*RenewClaimsRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *RenewClaimsRequest) GetConsumer() *StartConsumer {
+	if x != nil {
+		return x.Consumer
+	}
+	return nil
+}
+
+func (x *RenewClaimsRequest) GetReceipts() [][]byte {
+	if x != nil {
+		return x.Receipts
+	}
+	return nil
+}
+
+type RenewClaimsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claims        []*Claim               `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewClaimsResponse) Reset() {
+	*x = RenewClaimsResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewClaimsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewClaimsResponse) ProtoMessage() {}
+
+func (x *RenewClaimsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewClaimsResponse.ProtoReflect.Descriptor instead.
+func (*RenewClaimsResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *RenewClaimsResponse) GetClaims() []*Claim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+type Settlement struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Receipt []byte                 `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// Types that are valid to be assigned to Outcome:
+	//
+	//	*Settlement_Ack
+	//	*Settlement_Fail
+	//	*Settlement_Release
+	Outcome       isSettlement_Outcome `protobuf_oneof:"outcome"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Settlement) Reset() {
+	*x = Settlement{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Settlement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Settlement) ProtoMessage() {}
+
+func (x *Settlement) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
+func (*Settlement) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *Settlement) GetReceipt() []byte {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+func (x *Settlement) GetOutcome() isSettlement_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *Settlement) GetAck() bool {
+	if x != nil {
+		if x, ok := x.Outcome.(*Settlement_Ack); ok {
+			return x.Ack
+		}
+	}
+	return false
+}
+
+func (x *Settlement) GetFail() string {
+	if x != nil {
+		if x, ok := x.Outcome.(*Settlement_Fail); ok {
+			return x.Fail
+		}
+	}
+	return ""
+}
+
+func (x *Settlement) GetRelease() bool {
+	if x != nil {
+		if x, ok := x.Outcome.(*Settlement_Release); ok {
+			return x.Release
+		}
+	}
+	return false
+}
+
+type isSettlement_Outcome interface {
+	isSettlement_Outcome()
+}
+
+type Settlement_Ack struct {
+	Ack bool `protobuf:"varint,2,opt,name=ack,proto3,oneof"`
+}
+
+type Settlement_Fail struct {
+	Fail string `protobuf:"bytes,3,opt,name=fail,proto3,oneof"`
+}
+
+type Settlement_Release struct {
+	Release bool `protobuf:"varint,4,opt,name=release,proto3,oneof"`
+}
+
+func (*Settlement_Ack) isSettlement_Outcome() {}
+
+func (*Settlement_Fail) isSettlement_Outcome() {}
+
+func (*Settlement_Release) isSettlement_Outcome() {}
+
+type SettleClaimsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumer      *StartConsumer         `protobuf:"bytes,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Settlements   []*Settlement          `protobuf:"bytes,2,rep,name=settlements,proto3" json:"settlements,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettleClaimsRequest) Reset() {
+	*x = SettleClaimsRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettleClaimsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettleClaimsRequest) ProtoMessage() {}
+
+func (x *SettleClaimsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettleClaimsRequest.ProtoReflect.Descriptor instead.
+func (*SettleClaimsRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *SettleClaimsRequest) GetConsumer() *StartConsumer {
+	if x != nil {
+		return x.Consumer
+	}
+	return nil
+}
+
+func (x *SettleClaimsRequest) GetSettlements() []*Settlement {
+	if x != nil {
+		return x.Settlements
+	}
+	return nil
+}
+
+type SettleClaimsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettleClaimsResponse) Reset() {
+	*x = SettleClaimsResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettleClaimsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettleClaimsResponse) ProtoMessage() {}
+
+func (x *SettleClaimsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettleClaimsResponse.ProtoReflect.Descriptor instead.
+func (*SettleClaimsResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
+}
+
 type CountMessagesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -3262,7 +3816,7 @@ type CountMessagesRequest struct {
 
 func (x *CountMessagesRequest) Reset() {
 	*x = CountMessagesRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3274,7 +3828,7 @@ func (x *CountMessagesRequest) String() string {
 func (*CountMessagesRequest) ProtoMessage() {}
 
 func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3287,7 +3841,7 @@ func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountMessagesRequest.ProtoReflect.Descriptor instead.
 func (*CountMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CountMessagesRequest) GetKeyspace() string {
@@ -3313,7 +3867,7 @@ type CountMessagesResponse struct {
 
 func (x *CountMessagesResponse) Reset() {
 	*x = CountMessagesResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3879,7 @@ func (x *CountMessagesResponse) String() string {
 func (*CountMessagesResponse) ProtoMessage() {}
 
 func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3892,7 @@ func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountMessagesResponse.ProtoReflect.Descriptor instead.
 func (*CountMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CountMessagesResponse) GetCount() uint64 {
@@ -3358,7 +3912,7 @@ type LeasedEntry struct {
 
 func (x *LeasedEntry) Reset() {
 	*x = LeasedEntry{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3924,7 @@ func (x *LeasedEntry) String() string {
 func (*LeasedEntry) ProtoMessage() {}
 
 func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3937,7 @@ func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasedEntry.ProtoReflect.Descriptor instead.
 func (*LeasedEntry) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LeasedEntry) GetKey() []byte {
@@ -3411,7 +3965,7 @@ type RenewLeaseRequest struct {
 
 func (x *RenewLeaseRequest) Reset() {
 	*x = RenewLeaseRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3977,7 @@ func (x *RenewLeaseRequest) String() string {
 func (*RenewLeaseRequest) ProtoMessage() {}
 
 func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3990,7 @@ func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseRequest.ProtoReflect.Descriptor instead.
 func (*RenewLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RenewLeaseRequest) GetKeyspace() string {
@@ -3470,7 +4024,7 @@ type RenewLeaseResponse struct {
 
 func (x *RenewLeaseResponse) Reset() {
 	*x = RenewLeaseResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +4036,7 @@ func (x *RenewLeaseResponse) String() string {
 func (*RenewLeaseResponse) ProtoMessage() {}
 
 func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +4049,7 @@ func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseResponse.ProtoReflect.Descriptor instead.
 func (*RenewLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RenewLeaseResponse) GetValidForMs() uint32 {
@@ -3522,7 +4076,7 @@ type ReleaseLeaseRequest struct {
 
 func (x *ReleaseLeaseRequest) Reset() {
 	*x = ReleaseLeaseRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +4088,7 @@ func (x *ReleaseLeaseRequest) String() string {
 func (*ReleaseLeaseRequest) ProtoMessage() {}
 
 func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +4101,7 @@ func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLeaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReleaseLeaseRequest) GetKeyspace() string {
@@ -3572,7 +4126,7 @@ type ReleaseLeaseResponse struct {
 
 func (x *ReleaseLeaseResponse) Reset() {
 	*x = ReleaseLeaseResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +4138,7 @@ func (x *ReleaseLeaseResponse) String() string {
 func (*ReleaseLeaseResponse) ProtoMessage() {}
 
 func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +4151,7 @@ func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLeaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{55}
 }
 
 type LockHolder struct {
@@ -3610,7 +4164,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +4176,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +4189,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LockHolder) GetToken() uint64 {
@@ -3662,7 +4216,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +4228,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +4241,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetLockRequest) GetKeyspace() string {
@@ -3713,7 +4267,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +4279,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +4292,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetLockResponse) GetHolder() *LockHolder {
@@ -3759,7 +4313,7 @@ type WatchLockRequest struct {
 
 func (x *WatchLockRequest) Reset() {
 	*x = WatchLockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4325,7 @@ func (x *WatchLockRequest) String() string {
 func (*WatchLockRequest) ProtoMessage() {}
 
 func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4338,7 @@ func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLockRequest.ProtoReflect.Descriptor instead.
 func (*WatchLockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WatchLockRequest) GetKeyspace() string {
@@ -3818,7 +4372,7 @@ type WatchLockResponse struct {
 
 func (x *WatchLockResponse) Reset() {
 	*x = WatchLockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +4384,7 @@ func (x *WatchLockResponse) String() string {
 func (*WatchLockResponse) ProtoMessage() {}
 
 func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +4397,7 @@ func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLockResponse.ProtoReflect.Descriptor instead.
 func (*WatchLockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchLockResponse) GetHolder() *LockHolder {
@@ -4058,14 +4612,24 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\bmessages\x18\x02 \x03(\v2 .skerry_go.gateway.v1.NewMessageR\bmessages\x12'\n" +
 	"\x0fidempotency_key\x18\x03 \x01(\tR\x0eidempotencyKey\"#\n" +
 	"\x0fEnqueueResponse\x12\x10\n" +
-	"\x03ids\x18\x01 \x03(\tR\x03ids\"\xd8\x01\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"\x90\x01\n" +
+	"\x16WriteAndEnqueueRequest\x128\n" +
+	"\x05write\x18\x01 \x01(\v2\".skerry_go.gateway.v1.WriteRequestR\x05write\x12<\n" +
+	"\bmessages\x18\x02 \x03(\v2 .skerry_go.gateway.v1.NewMessageR\bmessages\"T\n" +
+	"\x17WriteAndEnqueueResponse\x129\n" +
+	"\x05write\x18\x01 \x01(\v2#.skerry_go.gateway.v1.WriteResponseR\x05write\"\xae\x02\n" +
 	"\x0eConsumeRequest\x12;\n" +
 	"\x05start\x18\x01 \x01(\v2#.skerry_go.gateway.v1.StartConsumerH\x00R\x05start\x12\x12\n" +
 	"\x03ack\x18\x02 \x01(\x04H\x00R\x03ack\x128\n" +
 	"\x04fail\x18\x03 \x01(\v2\".skerry_go.gateway.v1.FailDeliveryH\x00R\x04fail\x12\x1a\n" +
 	"\aconfirm\x18\x04 \x01(\bH\x00R\aconfirm\x12\x14\n" +
-	"\x04stop\x18\x05 \x01(\bH\x00R\x04stopB\t\n" +
-	"\arequest\"\xf5\x02\n" +
+	"\x04stop\x18\x05 \x01(\bH\x00R\x04stop\x12\x18\n" +
+	"\x06accept\x18\x06 \x01(\x04H\x00R\x06accept\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\a \x03(\fR\n" +
+	"unfinished\x12\x1a\n" +
+	"\bfinished\x18\b \x03(\fR\bfinishedB\t\n" +
+	"\arequest\"\x96\x03\n" +
 	"\rStartConsumer\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\x12 \n" +
@@ -4078,19 +4642,22 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x11dead_letter_queue\x18\b \x01(\fR\x0fdeadLetterQueue\x120\n" +
 	"\x14discard_dead_letters\x18\t \x01(\bR\x12discardDeadLetters\x12!\n" +
 	"\fheartbeat_ms\x18\n" +
-	" \x01(\rR\vheartbeatMs\"E\n" +
+	" \x01(\rR\vheartbeatMs\x12\x1f\n" +
+	"\vwill_accept\x18\v \x01(\bR\n" +
+	"willAccept\"E\n" +
 	"\fFailDelivery\x12\x1f\n" +
 	"\vdelivery_id\x18\x01 \x01(\x04R\n" +
 	"deliveryId\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"\xcd\x01\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x93\x02\n" +
 	"\x0fConsumeResponse\x12\x1a\n" +
 	"\astarted\x18\x01 \x01(\bH\x00R\astarted\x12<\n" +
 	"\bdelivery\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.DeliveryH\x00R\bdelivery\x12\x1a\n" +
 	"\aexpired\x18\x03 \x01(\x04H\x00R\aexpired\x12\x1a\n" +
-	"\awarning\x18\x04 \x01(\tH\x00R\awarning\x12\x1c\n" +
+	"\awarning\x18\x04 \x01(\tH\x00R\awarning\x12D\n" +
+	"\baccepted\x18\x06 \x01(\v2&.skerry_go.gateway.v1.AcceptedDeliveryH\x00R\baccepted\x12\x1c\n" +
 	"\theartbeat\x18\x05 \x01(\bR\theartbeatB\n" +
 	"\n" +
-	"\bresponse\"\xc2\x01\n" +
+	"\bresponse\"\xdc\x01\n" +
 	"\bDelivery\x12\x1f\n" +
 	"\vdelivery_id\x18\x01 \x01(\x04R\n" +
 	"deliveryId\x12\x0e\n" +
@@ -4100,7 +4667,32 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12$\n" +
 	"\x0eenqueued_at_ms\x18\x06 \x01(\x04R\fenqueuedAtMs\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\a \x01(\tR\tlastError\"H\n" +
+	"last_error\x18\a \x01(\tR\tlastError\x12\x18\n" +
+	"\areceipt\x18\b \x01(\fR\areceipt\"f\n" +
+	"\x10AcceptedDelivery\x12\x1f\n" +
+	"\vdelivery_id\x18\x01 \x01(\x04R\n" +
+	"deliveryId\x121\n" +
+	"\x05claim\x18\x02 \x01(\v2\x1b.skerry_go.gateway.v1.ClaimR\x05claim\"C\n" +
+	"\x05Claim\x12\x18\n" +
+	"\areceipt\x18\x01 \x01(\fR\areceipt\x12 \n" +
+	"\fvalid_for_ms\x18\x02 \x01(\rR\n" +
+	"validForMs\"q\n" +
+	"\x12RenewClaimsRequest\x12?\n" +
+	"\bconsumer\x18\x01 \x01(\v2#.skerry_go.gateway.v1.StartConsumerR\bconsumer\x12\x1a\n" +
+	"\breceipts\x18\x02 \x03(\fR\breceipts\"J\n" +
+	"\x13RenewClaimsResponse\x123\n" +
+	"\x06claims\x18\x01 \x03(\v2\x1b.skerry_go.gateway.v1.ClaimR\x06claims\"w\n" +
+	"\n" +
+	"Settlement\x12\x18\n" +
+	"\areceipt\x18\x01 \x01(\fR\areceipt\x12\x12\n" +
+	"\x03ack\x18\x02 \x01(\bH\x00R\x03ack\x12\x14\n" +
+	"\x04fail\x18\x03 \x01(\tH\x00R\x04fail\x12\x1a\n" +
+	"\arelease\x18\x04 \x01(\bH\x00R\areleaseB\t\n" +
+	"\aoutcome\"\x9a\x01\n" +
+	"\x13SettleClaimsRequest\x12?\n" +
+	"\bconsumer\x18\x01 \x01(\v2#.skerry_go.gateway.v1.StartConsumerR\bconsumer\x12B\n" +
+	"\vsettlements\x18\x02 \x03(\v2 .skerry_go.gateway.v1.SettlementR\vsettlements\"\x16\n" +
+	"\x14SettleClaimsResponse\"H\n" +
 	"\x14CountMessagesRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\"-\n" +
@@ -4165,7 +4757,7 @@ func file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_gateway_v1_gateway_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_skerry_go_gateway_v1_gateway_proto_goTypes = []any{
 	(Consistency)(0),                   // 0: skerry_go.gateway.v1.Consistency
 	(ChangeType)(0),                    // 1: skerry_go.gateway.v1.ChangeType
@@ -4204,23 +4796,32 @@ var file_skerry_go_gateway_v1_gateway_proto_goTypes = []any{
 	(*NewMessage)(nil),                 // 34: skerry_go.gateway.v1.NewMessage
 	(*EnqueueRequest)(nil),             // 35: skerry_go.gateway.v1.EnqueueRequest
 	(*EnqueueResponse)(nil),            // 36: skerry_go.gateway.v1.EnqueueResponse
-	(*ConsumeRequest)(nil),             // 37: skerry_go.gateway.v1.ConsumeRequest
-	(*StartConsumer)(nil),              // 38: skerry_go.gateway.v1.StartConsumer
-	(*FailDelivery)(nil),               // 39: skerry_go.gateway.v1.FailDelivery
-	(*ConsumeResponse)(nil),            // 40: skerry_go.gateway.v1.ConsumeResponse
-	(*Delivery)(nil),                   // 41: skerry_go.gateway.v1.Delivery
-	(*CountMessagesRequest)(nil),       // 42: skerry_go.gateway.v1.CountMessagesRequest
-	(*CountMessagesResponse)(nil),      // 43: skerry_go.gateway.v1.CountMessagesResponse
-	(*LeasedEntry)(nil),                // 44: skerry_go.gateway.v1.LeasedEntry
-	(*RenewLeaseRequest)(nil),          // 45: skerry_go.gateway.v1.RenewLeaseRequest
-	(*RenewLeaseResponse)(nil),         // 46: skerry_go.gateway.v1.RenewLeaseResponse
-	(*ReleaseLeaseRequest)(nil),        // 47: skerry_go.gateway.v1.ReleaseLeaseRequest
-	(*ReleaseLeaseResponse)(nil),       // 48: skerry_go.gateway.v1.ReleaseLeaseResponse
-	(*LockHolder)(nil),                 // 49: skerry_go.gateway.v1.LockHolder
-	(*GetLockRequest)(nil),             // 50: skerry_go.gateway.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 51: skerry_go.gateway.v1.GetLockResponse
-	(*WatchLockRequest)(nil),           // 52: skerry_go.gateway.v1.WatchLockRequest
-	(*WatchLockResponse)(nil),          // 53: skerry_go.gateway.v1.WatchLockResponse
+	(*WriteAndEnqueueRequest)(nil),     // 37: skerry_go.gateway.v1.WriteAndEnqueueRequest
+	(*WriteAndEnqueueResponse)(nil),    // 38: skerry_go.gateway.v1.WriteAndEnqueueResponse
+	(*ConsumeRequest)(nil),             // 39: skerry_go.gateway.v1.ConsumeRequest
+	(*StartConsumer)(nil),              // 40: skerry_go.gateway.v1.StartConsumer
+	(*FailDelivery)(nil),               // 41: skerry_go.gateway.v1.FailDelivery
+	(*ConsumeResponse)(nil),            // 42: skerry_go.gateway.v1.ConsumeResponse
+	(*Delivery)(nil),                   // 43: skerry_go.gateway.v1.Delivery
+	(*AcceptedDelivery)(nil),           // 44: skerry_go.gateway.v1.AcceptedDelivery
+	(*Claim)(nil),                      // 45: skerry_go.gateway.v1.Claim
+	(*RenewClaimsRequest)(nil),         // 46: skerry_go.gateway.v1.RenewClaimsRequest
+	(*RenewClaimsResponse)(nil),        // 47: skerry_go.gateway.v1.RenewClaimsResponse
+	(*Settlement)(nil),                 // 48: skerry_go.gateway.v1.Settlement
+	(*SettleClaimsRequest)(nil),        // 49: skerry_go.gateway.v1.SettleClaimsRequest
+	(*SettleClaimsResponse)(nil),       // 50: skerry_go.gateway.v1.SettleClaimsResponse
+	(*CountMessagesRequest)(nil),       // 51: skerry_go.gateway.v1.CountMessagesRequest
+	(*CountMessagesResponse)(nil),      // 52: skerry_go.gateway.v1.CountMessagesResponse
+	(*LeasedEntry)(nil),                // 53: skerry_go.gateway.v1.LeasedEntry
+	(*RenewLeaseRequest)(nil),          // 54: skerry_go.gateway.v1.RenewLeaseRequest
+	(*RenewLeaseResponse)(nil),         // 55: skerry_go.gateway.v1.RenewLeaseResponse
+	(*ReleaseLeaseRequest)(nil),        // 56: skerry_go.gateway.v1.ReleaseLeaseRequest
+	(*ReleaseLeaseResponse)(nil),       // 57: skerry_go.gateway.v1.ReleaseLeaseResponse
+	(*LockHolder)(nil),                 // 58: skerry_go.gateway.v1.LockHolder
+	(*GetLockRequest)(nil),             // 59: skerry_go.gateway.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 60: skerry_go.gateway.v1.GetLockResponse
+	(*WatchLockRequest)(nil),           // 61: skerry_go.gateway.v1.WatchLockRequest
+	(*WatchLockResponse)(nil),          // 62: skerry_go.gateway.v1.WatchLockResponse
 }
 var file_skerry_go_gateway_v1_gateway_proto_depIdxs = []int32{
 	2,  // 0: skerry_go.gateway.v1.GetResponse.entry:type_name -> skerry_go.gateway.v1.Entry
@@ -4257,18 +4858,27 @@ var file_skerry_go_gateway_v1_gateway_proto_depIdxs = []int32{
 	31, // 31: skerry_go.gateway.v1.TransactionResponse.committed:type_name -> skerry_go.gateway.v1.TransactionCommitted
 	4,  // 32: skerry_go.gateway.v1.TransactionAttempt.results:type_name -> skerry_go.gateway.v1.GetResponse
 	34, // 33: skerry_go.gateway.v1.EnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	38, // 34: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
-	39, // 35: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
-	41, // 36: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
-	44, // 37: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
-	44, // 38: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
-	49, // 39: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
-	49, // 40: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
-	41, // [41:41] is the sub-list for method output_type
-	41, // [41:41] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	10, // 34: skerry_go.gateway.v1.WriteAndEnqueueRequest.write:type_name -> skerry_go.gateway.v1.WriteRequest
+	34, // 35: skerry_go.gateway.v1.WriteAndEnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	11, // 36: skerry_go.gateway.v1.WriteAndEnqueueResponse.write:type_name -> skerry_go.gateway.v1.WriteResponse
+	40, // 37: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
+	41, // 38: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
+	43, // 39: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
+	44, // 40: skerry_go.gateway.v1.ConsumeResponse.accepted:type_name -> skerry_go.gateway.v1.AcceptedDelivery
+	45, // 41: skerry_go.gateway.v1.AcceptedDelivery.claim:type_name -> skerry_go.gateway.v1.Claim
+	40, // 42: skerry_go.gateway.v1.RenewClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
+	45, // 43: skerry_go.gateway.v1.RenewClaimsResponse.claims:type_name -> skerry_go.gateway.v1.Claim
+	40, // 44: skerry_go.gateway.v1.SettleClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
+	48, // 45: skerry_go.gateway.v1.SettleClaimsRequest.settlements:type_name -> skerry_go.gateway.v1.Settlement
+	53, // 46: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	53, // 47: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	58, // 48: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	58, // 49: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_gateway_v1_gateway_proto_init() }
@@ -4308,18 +4918,25 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*TransactionResponse_Committed)(nil),
 		(*TransactionResponse_RolledBack)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[35].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[37].OneofWrappers = []any{
 		(*ConsumeRequest_Start)(nil),
 		(*ConsumeRequest_Ack)(nil),
 		(*ConsumeRequest_Fail)(nil),
 		(*ConsumeRequest_Confirm)(nil),
 		(*ConsumeRequest_Stop)(nil),
+		(*ConsumeRequest_Accept)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[38].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[40].OneofWrappers = []any{
 		(*ConsumeResponse_Started)(nil),
 		(*ConsumeResponse_Delivery)(nil),
 		(*ConsumeResponse_Expired)(nil),
 		(*ConsumeResponse_Warning)(nil),
+		(*ConsumeResponse_Accepted)(nil),
+	}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[46].OneofWrappers = []any{
+		(*Settlement_Ack)(nil),
+		(*Settlement_Fail)(nil),
+		(*Settlement_Release)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4327,7 +4944,7 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_gateway_v1_gateway_proto_rawDesc), len(file_skerry_go_gateway_v1_gateway_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   52,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -32,6 +32,14 @@ CONSISTENCY_LINEARIZABLE: Consistency
 CONSISTENCY_FOLLOWER: Consistency
 CONSISTENCY_STALE: Consistency
 
+class AcceptedDelivery(_message.Message):
+    __slots__ = ("delivery_id", "claim")
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_FIELD_NUMBER: _ClassVar[int]
+    delivery_id: int
+    claim: Claim
+    def __init__(self, delivery_id: _Optional[int] = ..., claim: _Optional[_Union[Claim, _Mapping]] = ...) -> None: ...
+
 class AcquireLock(_message.Message):
     __slots__ = ("keyspace", "name", "ttl_ms", "no_wait", "wait_timeout_ms", "value_json", "resume_token", "will_confirm", "heartbeat_ms")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
@@ -128,33 +136,49 @@ class Check(_message.Message):
     revision: int
     def __init__(self, key: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
+class Claim(_message.Message):
+    __slots__ = ("receipt", "valid_for_ms")
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    receipt: bytes
+    valid_for_ms: int
+    def __init__(self, receipt: _Optional[bytes] = ..., valid_for_ms: _Optional[int] = ...) -> None: ...
+
 class ConsumeRequest(_message.Message):
-    __slots__ = ("start", "ack", "fail", "confirm", "stop")
+    __slots__ = ("start", "ack", "fail", "confirm", "stop", "accept", "unfinished", "finished")
     START_FIELD_NUMBER: _ClassVar[int]
     ACK_FIELD_NUMBER: _ClassVar[int]
     FAIL_FIELD_NUMBER: _ClassVar[int]
     CONFIRM_FIELD_NUMBER: _ClassVar[int]
     STOP_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_FIELD_NUMBER: _ClassVar[int]
+    UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
     start: StartConsumer
     ack: int
     fail: FailDelivery
     confirm: bool
     stop: bool
-    def __init__(self, start: _Optional[_Union[StartConsumer, _Mapping]] = ..., ack: _Optional[int] = ..., fail: _Optional[_Union[FailDelivery, _Mapping]] = ..., confirm: _Optional[bool] = ..., stop: _Optional[bool] = ...) -> None: ...
+    accept: int
+    unfinished: _containers.RepeatedScalarFieldContainer[bytes]
+    finished: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, start: _Optional[_Union[StartConsumer, _Mapping]] = ..., ack: _Optional[int] = ..., fail: _Optional[_Union[FailDelivery, _Mapping]] = ..., confirm: _Optional[bool] = ..., stop: _Optional[bool] = ..., accept: _Optional[int] = ..., unfinished: _Optional[_Iterable[bytes]] = ..., finished: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
-    __slots__ = ("started", "delivery", "expired", "warning", "heartbeat")
+    __slots__ = ("started", "delivery", "expired", "warning", "accepted", "heartbeat")
     STARTED_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_FIELD_NUMBER: _ClassVar[int]
     EXPIRED_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     started: bool
     delivery: Delivery
     expired: int
     warning: str
+    accepted: AcceptedDelivery
     heartbeat: bool
-    def __init__(self, started: _Optional[bool] = ..., delivery: _Optional[_Union[Delivery, _Mapping]] = ..., expired: _Optional[int] = ..., warning: _Optional[str] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
+    def __init__(self, started: _Optional[bool] = ..., delivery: _Optional[_Union[Delivery, _Mapping]] = ..., expired: _Optional[int] = ..., warning: _Optional[str] = ..., accepted: _Optional[_Union[AcceptedDelivery, _Mapping]] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
 
 class CountMessagesRequest(_message.Message):
     __slots__ = ("keyspace", "queue")
@@ -205,7 +229,7 @@ class DeleteRangeResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Delivery(_message.Message):
-    __slots__ = ("delivery_id", "id", "value", "tag", "attempt", "enqueued_at_ms", "last_error")
+    __slots__ = ("delivery_id", "id", "value", "tag", "attempt", "enqueued_at_ms", "last_error", "receipt")
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -213,6 +237,7 @@ class Delivery(_message.Message):
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     ENQUEUED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
     delivery_id: int
     id: str
     value: bytes
@@ -220,7 +245,8 @@ class Delivery(_message.Message):
     attempt: int
     enqueued_at_ms: int
     last_error: str
-    def __init__(self, delivery_id: _Optional[int] = ..., id: _Optional[str] = ..., value: _Optional[bytes] = ..., tag: _Optional[int] = ..., attempt: _Optional[int] = ..., enqueued_at_ms: _Optional[int] = ..., last_error: _Optional[str] = ...) -> None: ...
+    receipt: bytes
+    def __init__(self, delivery_id: _Optional[int] = ..., id: _Optional[str] = ..., value: _Optional[bytes] = ..., tag: _Optional[int] = ..., attempt: _Optional[int] = ..., enqueued_at_ms: _Optional[int] = ..., last_error: _Optional[str] = ..., receipt: _Optional[bytes] = ...) -> None: ...
 
 class EnqueueRequest(_message.Message):
     __slots__ = ("keyspace", "messages", "idempotency_key")
@@ -436,6 +462,20 @@ class ReleaseLeaseResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class RenewClaimsRequest(_message.Message):
+    __slots__ = ("consumer", "receipts")
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    RECEIPTS_FIELD_NUMBER: _ClassVar[int]
+    consumer: StartConsumer
+    receipts: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, consumer: _Optional[_Union[StartConsumer, _Mapping]] = ..., receipts: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class RenewClaimsResponse(_message.Message):
+    __slots__ = ("claims",)
+    CLAIMS_FIELD_NUMBER: _ClassVar[int]
+    claims: _containers.RepeatedCompositeFieldContainer[Claim]
+    def __init__(self, claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ...) -> None: ...
+
 class RenewLeaseRequest(_message.Message):
     __slots__ = ("keyspace", "ttl_ms", "entries")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
@@ -470,8 +510,32 @@ class ResolveTransactionResponse(_message.Message):
     revision: int
     def __init__(self, committed: _Optional[bool] = ..., revision: _Optional[int] = ...) -> None: ...
 
+class SettleClaimsRequest(_message.Message):
+    __slots__ = ("consumer", "settlements")
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
+    consumer: StartConsumer
+    settlements: _containers.RepeatedCompositeFieldContainer[Settlement]
+    def __init__(self, consumer: _Optional[_Union[StartConsumer, _Mapping]] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ...) -> None: ...
+
+class SettleClaimsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class Settlement(_message.Message):
+    __slots__ = ("receipt", "ack", "fail", "release")
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    ACK_FIELD_NUMBER: _ClassVar[int]
+    FAIL_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    receipt: bytes
+    ack: bool
+    fail: str
+    release: bool
+    def __init__(self, receipt: _Optional[bytes] = ..., ack: _Optional[bool] = ..., fail: _Optional[str] = ..., release: _Optional[bool] = ...) -> None: ...
+
 class StartConsumer(_message.Message):
-    __slots__ = ("keyspace", "queue", "concurrency", "visibility_timeout_ms", "no_renew", "max_attempts", "backoff_ms", "dead_letter_queue", "discard_dead_letters", "heartbeat_ms")
+    __slots__ = ("keyspace", "queue", "concurrency", "visibility_timeout_ms", "no_renew", "max_attempts", "backoff_ms", "dead_letter_queue", "discard_dead_letters", "heartbeat_ms", "will_accept")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
@@ -482,6 +546,7 @@ class StartConsumer(_message.Message):
     DEAD_LETTER_QUEUE_FIELD_NUMBER: _ClassVar[int]
     DISCARD_DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    WILL_ACCEPT_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     queue: bytes
     concurrency: int
@@ -492,7 +557,8 @@ class StartConsumer(_message.Message):
     dead_letter_queue: bytes
     discard_dead_letters: bool
     heartbeat_ms: int
-    def __init__(self, keyspace: _Optional[str] = ..., queue: _Optional[bytes] = ..., concurrency: _Optional[int] = ..., visibility_timeout_ms: _Optional[int] = ..., no_renew: _Optional[bool] = ..., max_attempts: _Optional[int] = ..., backoff_ms: _Optional[_Iterable[int]] = ..., dead_letter_queue: _Optional[bytes] = ..., discard_dead_letters: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
+    will_accept: bool
+    def __init__(self, keyspace: _Optional[str] = ..., queue: _Optional[bytes] = ..., concurrency: _Optional[int] = ..., visibility_timeout_ms: _Optional[int] = ..., no_renew: _Optional[bool] = ..., max_attempts: _Optional[int] = ..., backoff_ms: _Optional[_Iterable[int]] = ..., dead_letter_queue: _Optional[bytes] = ..., discard_dead_letters: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ..., will_accept: _Optional[bool] = ...) -> None: ...
 
 class TransactionAttempt(_message.Message):
     __slots__ = ("number", "results")
@@ -593,6 +659,20 @@ class WatchResponse(_message.Message):
     changes: _containers.RepeatedCompositeFieldContainer[Change]
     heartbeat: bool
     def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., heartbeat: _Optional[bool] = ...) -> None: ...
+
+class WriteAndEnqueueRequest(_message.Message):
+    __slots__ = ("write", "messages")
+    WRITE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    write: WriteRequest
+    messages: _containers.RepeatedCompositeFieldContainer[NewMessage]
+    def __init__(self, write: _Optional[_Union[WriteRequest, _Mapping]] = ..., messages: _Optional[_Iterable[_Union[NewMessage, _Mapping]]] = ...) -> None: ...
+
+class WriteAndEnqueueResponse(_message.Message):
+    __slots__ = ("write",)
+    WRITE_FIELD_NUMBER: _ClassVar[int]
+    write: WriteResponse
+    def __init__(self, write: _Optional[_Union[WriteResponse, _Mapping]] = ...) -> None: ...
 
 class WriteRequest(_message.Message):
     __slots__ = ("keyspace", "checks", "holding", "mutations", "idempotency_key", "reserved_keys")

@@ -589,19 +589,38 @@ export interface EnqueueResponse {
   ids: string[];
 }
 
+/** WriteAndEnqueueRequest is an atomic write that also adds up to 1,000 messages. */
+export interface WriteAndEnqueueRequest {
+  /** It may be without checks and mutations. Its idempotency key also covers the messages. */
+  write: WriteRequest | undefined;
+  messages: NewMessage[];
+}
+
+/** WriteAndEnqueueResponse is the outcome. The messages were added if the write was applied. */
+export interface WriteAndEnqueueResponse {
+  write: WriteResponse | undefined;
+}
+
 /**
  * ConsumeRequest is a message of a consumer's stream. The first one is `start`, and its response is `started`.
- * The store then claims messages and sends a `delivery` for each, with up to `concurrency` of them unsettled. The
- * caller settles every delivery with `ack` or `fail`, in any order, also after it has expired. These requests have
- * no response.
+ * The store then claims messages and sends a `delivery` for each. It pauses while the caller has `concurrency`
+ * messages, or 64 MiB of them.
  *
- * The store keeps a delivered message hidden from other consumers while the stream is open. Send `confirm` at least
- * four times per visibility timeout. If no request arrives for a whole visibility timeout, the store ends the stream
- * with the retryable error DEADLINE_EXCEEDED and the metadata `reason: CONSUMER_SILENT`.
+ * Send `confirm` at least four times per visibility timeout. If no request arrives for a whole visibility timeout,
+ * the store ends the stream with the retryable error DEADLINE_EXCEEDED and the metadata `reason: CONSUMER_SILENT`.
+ * After a retryable error or one without an ErrorInfo, start again at another store.
  *
- * If the stream fails or is cancelled, its unsettled messages are delivered again after their visibility timeout,
- * and that counts as a failed attempt. Cancel their handlers. After a retryable error or one without an ErrorInfo,
- * start again at another store. A delivery cannot be settled on another stream.
+ * A caller that sets `will_accept` takes each claim over, and its handlers then outlive the stream:
+ *   1. Send `accept` for each delivery, and start its handler only when `accepted` has arrived. If the stream ends
+ *      first, settle the receipt with `release`. The message then loses no attempt.
+ *   2. While the handler runs, call RenewClaims four times per visibility timeout, unless `no_renew` is set. Cancel
+ *      the handler if its claim is lost or no longer valid.
+ *   3. Record the outcome with SettleClaims, and then list the delivery's receipt in `finished`.
+ *
+ * Otherwise, and if a delivery has no receipt because its store is of release 0.4.0, the store renews the claim while
+ * the stream is open. Settle every such delivery with `ack` or `fail` on the same stream, in any order, also after it
+ * has expired. These requests have no response. If the stream ends, cancel the handlers. Their messages are delivered
+ * again after the visibility timeout, and that counts as a failed attempt.
  */
 export interface ConsumeRequest {
   request:
@@ -613,10 +632,19 @@ export interface ConsumeRequest {
     | { $case: 'confirm'; value: boolean } //
     /**
      * Stops claiming messages. Deliveries that are on their way still arrive, and must be settled. The store ends the
-     * stream with OK once it has recorded all outcomes. It must be true.
+     * stream with OK once they all are. It must be true.
      */
-    | { $case: 'stop'; value: boolean }
+    | { $case: 'stop'; value: boolean } //
+    /** The delivery_id of a delivery that has a receipt. The store stops renewing it, and responds with `accepted`. */
+    | { $case: 'accept'; value: number }
     | undefined;
+  /**
+   * With `start`: the messages that the caller has accepted on earlier streams and not finished. They count towards
+   * the limits of this stream. This field and the next have the receipts of the deliveries, not renewed ones.
+   */
+  unfinished: Uint8Array[];
+  /** With any later request: messages of this stream or of `unfinished` that no longer count. */
+  finished: Uint8Array[];
 }
 
 /** StartConsumer has the settings of a consumer. See docs/queues.md. */
@@ -626,7 +654,7 @@ export interface StartConsumer {
   queue: Uint8Array;
   /** The number of unsettled deliveries, up to 10,000. The default is 1. */
   concurrency: number;
-  /** How long a message stays hidden after its stream has ended. The default is 30,000, and the minimum is 1,000. */
+  /** How long a message stays hidden after its last renewal. The default is 30,000, and the minimum is 1,000. */
   visibilityTimeoutMs: number;
   /** If true, a delivery expires after one visibility timeout, even if the stream is open. */
   noRenew: boolean;
@@ -643,6 +671,8 @@ export interface StartConsumer {
   discardDeadLetters: boolean;
   /** If not 0, the interval of heartbeats in milliseconds. See Gateway. */
   heartbeatMs: number;
+  /** If true, each delivery has a receipt, and the caller sends `accept` for it. See ConsumeRequest. */
+  willAccept: boolean;
 }
 
 /** FailDelivery makes an attempt fail. The message is delivered again after its backoff, or becomes a dead letter. */
@@ -657,10 +687,14 @@ export interface ConsumeResponse {
   response:
     | { $case: 'started'; value: boolean }
     | { $case: 'delivery'; value: Delivery } //
-    /** The delivery_id of a message that another consumer may now receive. Cancel its handler, and still settle it. */
+    /**
+     * The delivery_id of a message that another consumer may now receive. Cancel its handler, and still settle it.
+     * It is not sent for a delivery that has a receipt.
+     */
     | { $case: 'expired'; value: number } //
     /** A failure of the cluster that the store is retrying, as text for a log. */
     | { $case: 'warning'; value: string }
+    | { $case: 'accepted'; value: AcceptedDelivery }
     | undefined;
   /** True in a heartbeat, which has no `response`. */
   heartbeat: boolean;
@@ -680,7 +714,77 @@ export interface Delivery {
   enqueuedAtMs: number;
   /** The error of the last failed attempt, or empty. A dead letter keeps it. */
   lastError: string;
+  /**
+   * Identifies the claim at every store. It is opaque, and grants nothing: each use needs the grants of a consumer.
+   * It is empty without `will_accept`.
+   */
+  receipt: Uint8Array;
 }
+
+/** AcceptedDelivery is the response to `accept`. */
+export interface AcceptedDelivery {
+  deliveryId: number;
+  claim: Claim | undefined;
+}
+
+/** Claim is the state of a message that the caller holds. */
+export interface Claim {
+  /**
+   * Use it for the next call. The earlier receipts of a claim stay valid, but cost more reads. It is empty if the
+   * claim is lost: the message was settled or deleted, or another consumer has received it.
+   */
+  receipt: Uint8Array;
+  /**
+   * The message stays hidden for this long after the caller sent its request. After a renewal, that is about seven
+   * eighths of the visibility timeout or more.
+   */
+  validForMs: number;
+}
+
+/**
+ * RenewClaimsRequest renews up to 1,000 claims. Give one store at most a quarter of the visibility timeout before
+ * trying another.
+ */
+export interface RenewClaimsRequest {
+  /** The `start` of the consumer. */
+  consumer: StartConsumer | undefined;
+  receipts: Uint8Array[];
+}
+
+/** RenewClaimsResponse has a claim for each receipt. */
+export interface RenewClaimsResponse {
+  claims: Claim[];
+}
+
+/** Settlement is the outcome of one delivery. */
+export interface Settlement {
+  receipt: Uint8Array;
+  outcome:
+    | //
+      /** Deletes the message. It must be true. */
+      { $case: 'ack'; value: boolean } //
+      /** Makes the attempt fail with this error. See FailDelivery. */
+    | { $case: 'fail'; value: string } //
+    /**
+     * Returns a message whose handler has not started, without counting an attempt. It needs the latest receipt, and
+     * must be true.
+     */
+    | { $case: 'release'; value: boolean }
+    | undefined;
+}
+
+/**
+ * SettleClaimsRequest records up to 1,000 outcomes. That of a lost claim has no effect. Each is a write of its own, so
+ * some may have been recorded if the call fails, whatever its `may_be_applied` says.
+ */
+export interface SettleClaimsRequest {
+  /** The `start` of the consumer, which has the retry policy. */
+  consumer: StartConsumer | undefined;
+  settlements: Settlement[];
+}
+
+/** SettleClaimsResponse is empty. */
+export interface SettleClaimsResponse {}
 
 /** CountMessagesRequest names a queue. See NewMessage. */
 export interface CountMessagesRequest {
@@ -4808,8 +4912,132 @@ export const EnqueueResponse: MessageFns<EnqueueResponse> = {
   },
 };
 
+function createBaseWriteAndEnqueueRequest(): WriteAndEnqueueRequest {
+  return { write: undefined, messages: [] };
+}
+
+export const WriteAndEnqueueRequest: MessageFns<WriteAndEnqueueRequest> = {
+  encode(message: WriteAndEnqueueRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.write !== undefined) {
+      WriteRequest.encode(message.write, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.messages) {
+      NewMessage.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteAndEnqueueRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteAndEnqueueRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.write = WriteRequest.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.messages.push(NewMessage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WriteAndEnqueueRequest>): WriteAndEnqueueRequest {
+    return WriteAndEnqueueRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WriteAndEnqueueRequest>): WriteAndEnqueueRequest {
+    const message = createBaseWriteAndEnqueueRequest();
+    message.write =
+      object.write !== undefined && object.write !== null ? WriteRequest.fromPartial(object.write) : undefined;
+    message.messages = object.messages?.map((e) => NewMessage.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseWriteAndEnqueueResponse(): WriteAndEnqueueResponse {
+  return { write: undefined };
+}
+
+export const WriteAndEnqueueResponse: MessageFns<WriteAndEnqueueResponse> = {
+  encode(message: WriteAndEnqueueResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.write !== undefined) {
+      WriteResponse.encode(message.write, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteAndEnqueueResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteAndEnqueueResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.write = WriteResponse.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WriteAndEnqueueResponse>): WriteAndEnqueueResponse {
+    return WriteAndEnqueueResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WriteAndEnqueueResponse>): WriteAndEnqueueResponse {
+    const message = createBaseWriteAndEnqueueResponse();
+    message.write =
+      object.write !== undefined && object.write !== null ? WriteResponse.fromPartial(object.write) : undefined;
+    return message;
+  },
+};
+
 function createBaseConsumeRequest(): ConsumeRequest {
-  return { request: undefined };
+  return { request: undefined, unfinished: [], finished: [] };
 }
 
 export const ConsumeRequest: MessageFns<ConsumeRequest> = {
@@ -4830,6 +5058,15 @@ export const ConsumeRequest: MessageFns<ConsumeRequest> = {
       case 'stop':
         writer.uint32(40).bool(message.request.value);
         break;
+      case 'accept':
+        writer.uint32(48).uint64(message.request.value);
+        break;
+    }
+    for (const v of message.unfinished) {
+      writer.uint32(58).bytes(v!);
+    }
+    for (const v of message.finished) {
+      writer.uint32(66).bytes(v!);
     }
     return writer;
   },
@@ -4887,6 +5124,30 @@ export const ConsumeRequest: MessageFns<ConsumeRequest> = {
             message.request = { $case: 'stop', value: reader.bool() };
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.request = { $case: 'accept', value: longToNumber(reader.uint64()) };
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.unfinished.push(reader.bytes());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.finished.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4935,7 +5196,15 @@ export const ConsumeRequest: MessageFns<ConsumeRequest> = {
         }
         break;
       }
+      case 'accept': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'accept', value: object.request.value };
+        }
+        break;
+      }
     }
+    message.unfinished = object.unfinished?.map((e) => e) || [];
+    message.finished = object.finished?.map((e) => e) || [];
     return message;
   },
 };
@@ -4952,6 +5221,7 @@ function createBaseStartConsumer(): StartConsumer {
     deadLetterQueue: new Uint8Array(0),
     discardDeadLetters: false,
     heartbeatMs: 0,
+    willAccept: false,
   };
 }
 
@@ -4990,6 +5260,9 @@ export const StartConsumer: MessageFns<StartConsumer> = {
     }
     if (message.heartbeatMs !== 0) {
       writer.uint32(80).uint32(message.heartbeatMs);
+    }
+    if (message.willAccept !== false) {
+      writer.uint32(88).bool(message.willAccept);
     }
     return writer;
   },
@@ -5097,6 +5370,14 @@ export const StartConsumer: MessageFns<StartConsumer> = {
             message.heartbeatMs = reader.uint32();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.willAccept = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5124,6 +5405,7 @@ export const StartConsumer: MessageFns<StartConsumer> = {
     message.deadLetterQueue = object.deadLetterQueue ?? new Uint8Array(0);
     message.discardDeadLetters = object.discardDeadLetters ?? false;
     message.heartbeatMs = object.heartbeatMs ?? 0;
+    message.willAccept = object.willAccept ?? false;
     return message;
   },
 };
@@ -5214,6 +5496,9 @@ export const ConsumeResponse: MessageFns<ConsumeResponse> = {
       case 'warning':
         writer.uint32(34).string(message.response.value);
         break;
+      case 'accepted':
+        AcceptedDelivery.encode(message.response.value, writer.uint32(50).fork()).join();
+        break;
     }
     if (message.heartbeat !== false) {
       writer.uint32(40).bool(message.heartbeat);
@@ -5266,6 +5551,14 @@ export const ConsumeResponse: MessageFns<ConsumeResponse> = {
             message.response = { $case: 'warning', value: reader.string() };
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.response = { $case: 'accepted', value: AcceptedDelivery.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 5: {
             if (tag !== 40) {
               break;
@@ -5316,6 +5609,12 @@ export const ConsumeResponse: MessageFns<ConsumeResponse> = {
         }
         break;
       }
+      case 'accepted': {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: 'accepted', value: AcceptedDelivery.fromPartial(object.response.value) };
+        }
+        break;
+      }
     }
     message.heartbeat = object.heartbeat ?? false;
     return message;
@@ -5323,7 +5622,16 @@ export const ConsumeResponse: MessageFns<ConsumeResponse> = {
 };
 
 function createBaseDelivery(): Delivery {
-  return { deliveryId: 0, id: '', value: new Uint8Array(0), tag: 0, attempt: 0, enqueuedAtMs: 0, lastError: '' };
+  return {
+    deliveryId: 0,
+    id: '',
+    value: new Uint8Array(0),
+    tag: 0,
+    attempt: 0,
+    enqueuedAtMs: 0,
+    lastError: '',
+    receipt: new Uint8Array(0),
+  };
 }
 
 export const Delivery: MessageFns<Delivery> = {
@@ -5348,6 +5656,9 @@ export const Delivery: MessageFns<Delivery> = {
     }
     if (message.lastError !== '') {
       writer.uint32(58).string(message.lastError);
+    }
+    if (message.receipt.length !== 0) {
+      writer.uint32(66).bytes(message.receipt);
     }
     return writer;
   },
@@ -5421,6 +5732,14 @@ export const Delivery: MessageFns<Delivery> = {
             message.lastError = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.receipt = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5445,6 +5764,489 @@ export const Delivery: MessageFns<Delivery> = {
     message.attempt = object.attempt ?? 0;
     message.enqueuedAtMs = object.enqueuedAtMs ?? 0;
     message.lastError = object.lastError ?? '';
+    message.receipt = object.receipt ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseAcceptedDelivery(): AcceptedDelivery {
+  return { deliveryId: 0, claim: undefined };
+}
+
+export const AcceptedDelivery: MessageFns<AcceptedDelivery> = {
+  encode(message: AcceptedDelivery, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.deliveryId !== 0) {
+      writer.uint32(8).uint64(message.deliveryId);
+    }
+    if (message.claim !== undefined) {
+      Claim.encode(message.claim, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcceptedDelivery {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcceptedDelivery();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.deliveryId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.claim = Claim.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AcceptedDelivery>): AcceptedDelivery {
+    return AcceptedDelivery.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AcceptedDelivery>): AcceptedDelivery {
+    const message = createBaseAcceptedDelivery();
+    message.deliveryId = object.deliveryId ?? 0;
+    message.claim = object.claim !== undefined && object.claim !== null ? Claim.fromPartial(object.claim) : undefined;
+    return message;
+  },
+};
+
+function createBaseClaim(): Claim {
+  return { receipt: new Uint8Array(0), validForMs: 0 };
+}
+
+export const Claim: MessageFns<Claim> = {
+  encode(message: Claim, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.receipt.length !== 0) {
+      writer.uint32(10).bytes(message.receipt);
+    }
+    if (message.validForMs !== 0) {
+      writer.uint32(16).uint32(message.validForMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Claim {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClaim();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.receipt = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.validForMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Claim>): Claim {
+    return Claim.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Claim>): Claim {
+    const message = createBaseClaim();
+    message.receipt = object.receipt ?? new Uint8Array(0);
+    message.validForMs = object.validForMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseRenewClaimsRequest(): RenewClaimsRequest {
+  return { consumer: undefined, receipts: [] };
+}
+
+export const RenewClaimsRequest: MessageFns<RenewClaimsRequest> = {
+  encode(message: RenewClaimsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.consumer !== undefined) {
+      StartConsumer.encode(message.consumer, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.receipts) {
+      writer.uint32(18).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewClaimsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewClaimsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.consumer = StartConsumer.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.receipts.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewClaimsRequest>): RenewClaimsRequest {
+    return RenewClaimsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewClaimsRequest>): RenewClaimsRequest {
+    const message = createBaseRenewClaimsRequest();
+    message.consumer =
+      object.consumer !== undefined && object.consumer !== null
+        ? StartConsumer.fromPartial(object.consumer)
+        : undefined;
+    message.receipts = object.receipts?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRenewClaimsResponse(): RenewClaimsResponse {
+  return { claims: [] };
+}
+
+export const RenewClaimsResponse: MessageFns<RenewClaimsResponse> = {
+  encode(message: RenewClaimsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.claims) {
+      Claim.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewClaimsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewClaimsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.claims.push(Claim.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewClaimsResponse>): RenewClaimsResponse {
+    return RenewClaimsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewClaimsResponse>): RenewClaimsResponse {
+    const message = createBaseRenewClaimsResponse();
+    message.claims = object.claims?.map((e) => Claim.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSettlement(): Settlement {
+  return { receipt: new Uint8Array(0), outcome: undefined };
+}
+
+export const Settlement: MessageFns<Settlement> = {
+  encode(message: Settlement, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.receipt.length !== 0) {
+      writer.uint32(10).bytes(message.receipt);
+    }
+    switch (message.outcome?.$case) {
+      case 'ack':
+        writer.uint32(16).bool(message.outcome.value);
+        break;
+      case 'fail':
+        writer.uint32(26).string(message.outcome.value);
+        break;
+      case 'release':
+        writer.uint32(32).bool(message.outcome.value);
+        break;
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Settlement {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSettlement();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.receipt = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.outcome = { $case: 'ack', value: reader.bool() };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.outcome = { $case: 'fail', value: reader.string() };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.outcome = { $case: 'release', value: reader.bool() };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Settlement>): Settlement {
+    return Settlement.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Settlement>): Settlement {
+    const message = createBaseSettlement();
+    message.receipt = object.receipt ?? new Uint8Array(0);
+    switch (object.outcome?.$case) {
+      case 'ack': {
+        if (object.outcome?.value !== undefined && object.outcome?.value !== null) {
+          message.outcome = { $case: 'ack', value: object.outcome.value };
+        }
+        break;
+      }
+      case 'fail': {
+        if (object.outcome?.value !== undefined && object.outcome?.value !== null) {
+          message.outcome = { $case: 'fail', value: object.outcome.value };
+        }
+        break;
+      }
+      case 'release': {
+        if (object.outcome?.value !== undefined && object.outcome?.value !== null) {
+          message.outcome = { $case: 'release', value: object.outcome.value };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBaseSettleClaimsRequest(): SettleClaimsRequest {
+  return { consumer: undefined, settlements: [] };
+}
+
+export const SettleClaimsRequest: MessageFns<SettleClaimsRequest> = {
+  encode(message: SettleClaimsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.consumer !== undefined) {
+      StartConsumer.encode(message.consumer, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.settlements) {
+      Settlement.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SettleClaimsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSettleClaimsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.consumer = StartConsumer.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.settlements.push(Settlement.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SettleClaimsRequest>): SettleClaimsRequest {
+    return SettleClaimsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SettleClaimsRequest>): SettleClaimsRequest {
+    const message = createBaseSettleClaimsRequest();
+    message.consumer =
+      object.consumer !== undefined && object.consumer !== null
+        ? StartConsumer.fromPartial(object.consumer)
+        : undefined;
+    message.settlements = object.settlements?.map((e) => Settlement.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSettleClaimsResponse(): SettleClaimsResponse {
+  return {};
+}
+
+export const SettleClaimsResponse: MessageFns<SettleClaimsResponse> = {
+  encode(_: SettleClaimsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SettleClaimsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSettleClaimsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SettleClaimsResponse>): SettleClaimsResponse {
+    return SettleClaimsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<SettleClaimsResponse>): SettleClaimsResponse {
+    const message = createBaseSettleClaimsResponse();
     return message;
   },
 };
@@ -6504,6 +7306,39 @@ export const GatewayService = {
     responseSerialize: (value: WatchLockResponse): Buffer => Buffer.from(WatchLockResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): WatchLockResponse => WatchLockResponse.decode(value),
   },
+  /** WriteAndEnqueue is a Write that also adds messages to queues. */
+  writeAndEnqueue: {
+    path: '/skerry.gateway.v1.Gateway/WriteAndEnqueue' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: WriteAndEnqueueRequest): Buffer =>
+      Buffer.from(WriteAndEnqueueRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WriteAndEnqueueRequest => WriteAndEnqueueRequest.decode(value),
+    responseSerialize: (value: WriteAndEnqueueResponse): Buffer =>
+      Buffer.from(WriteAndEnqueueResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WriteAndEnqueueResponse => WriteAndEnqueueResponse.decode(value),
+  },
+  /** RenewClaims keeps messages hidden that a consumer has accepted at any store. It is safe to repeat. */
+  renewClaims: {
+    path: '/skerry.gateway.v1.Gateway/RenewClaims' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RenewClaimsRequest): Buffer => Buffer.from(RenewClaimsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RenewClaimsRequest => RenewClaimsRequest.decode(value),
+    responseSerialize: (value: RenewClaimsResponse): Buffer => Buffer.from(RenewClaimsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RenewClaimsResponse => RenewClaimsResponse.decode(value),
+  },
+  /** SettleClaims records the outcomes of such messages. It is safe to repeat. */
+  settleClaims: {
+    path: '/skerry.gateway.v1.Gateway/SettleClaims' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SettleClaimsRequest): Buffer => Buffer.from(SettleClaimsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SettleClaimsRequest => SettleClaimsRequest.decode(value),
+    responseSerialize: (value: SettleClaimsResponse): Buffer =>
+      Buffer.from(SettleClaimsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SettleClaimsResponse => SettleClaimsResponse.decode(value),
+  },
 } as const;
 
 export interface GatewayServer extends UntypedServiceImplementation {
@@ -6552,6 +7387,12 @@ export interface GatewayServer extends UntypedServiceImplementation {
   getLock: handleUnaryCall<GetLockRequest, GetLockResponse>;
   /** WatchLock delivers the holder of a lock, and then each change of the holder. It may skip intermediate ones. */
   watchLock: handleServerStreamingCall<WatchLockRequest, WatchLockResponse>;
+  /** WriteAndEnqueue is a Write that also adds messages to queues. */
+  writeAndEnqueue: handleUnaryCall<WriteAndEnqueueRequest, WriteAndEnqueueResponse>;
+  /** RenewClaims keeps messages hidden that a consumer has accepted at any store. It is safe to repeat. */
+  renewClaims: handleUnaryCall<RenewClaimsRequest, RenewClaimsResponse>;
+  /** SettleClaims records the outcomes of such messages. It is safe to repeat. */
+  settleClaims: handleUnaryCall<SettleClaimsRequest, SettleClaimsResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
