@@ -26,6 +26,14 @@ t.test('requests without a valid token are rejected', async (t) => {
   anonymousAdmin.close();
 });
 
+t.test('a token may have the white space of the file in which it was saved', async (t) => {
+  const guarded = await GuardedWorld.start();
+  const { token } = await guarded.user('ada', [READ]);
+  const client = await guarded.connect('ada', `\ufeff${token} \r\n`);
+  t.equal(await guarded.outcome(() => client.get('a')), 'ok');
+  t.equal(await guarded.outcome(() => guarded.world.connect({ token: `${token}\nmore` })), 'INVALID_ARGUMENT');
+});
+
 t.test('a user does what its roles grant, and a request that is only partly allowed changes nothing', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;

@@ -307,8 +307,11 @@ export function validateTimeoutMs(timeoutMs: number): number {
 }
 
 export function validateToken(token: string | undefined): string | undefined {
+  if (token === undefined) return undefined;
+  // A token that was saved in a file often has a line break or a byte order mark.
+  const word = typeof token === 'string' ? token.trim() : '';
+  if (/^[\x21-\x7e]+$/.test(word) && word.length <= tokenBytesMax) return word;
   // The error message must not include the token.
-  if (token === undefined || (/^[\x21-\x7e]+$/.test(token) && token.length <= tokenBytesMax)) return token;
   throw invalidArgument('token', 'MALFORMED', 'token must be a single word, as printed by skerry token create');
 }
 
