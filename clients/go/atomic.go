@@ -17,6 +17,7 @@ type Atomic struct {
 	checks    []*gatewaypb.Check
 	holding   []*gatewaypb.HeldLock
 	mutations []*gatewaypb.Mutation
+	messages  []*gatewaypb.NewMessage
 	leased    leasedKeys
 	err       error
 }
@@ -65,7 +66,7 @@ func (c *Client) encodeHeldLock(lock *Lock) (*gatewaypb.HeldLock, error) {
 
 // Put sets a value, like [Client.Put].
 func (a *Atomic) Put(key Key, value any, options ...WriteOption) *Atomic {
-	return a.add(putMutation(key, value, options))
+	return a.add(putMutation(key, value, options, false))
 }
 
 // Delete removes a key, like [Client.Delete].
@@ -74,6 +75,16 @@ func (a *Atomic) Delete(key Key) *Atomic { return a.add(deleteMutation(key)) }
 // Increment adds to a counter, like [Client.Increment].
 func (a *Atomic) Increment(key Key, by int64, options ...WriteOption) *Atomic {
 	return a.add(incrementMutation(key, by, options))
+}
+
+// Enqueue adds a message to a queue if the write is applied. A write can have up to 1,000 messages.
+func (a *Atomic) Enqueue(queue *Queue, value any, options ...EnqueueOption) *Atomic {
+	if a.err = cmp.Or(a.err, queue.checkClient(a.client, "queue")); a.err == nil {
+		var message *gatewaypb.NewMessage
+		message, a.err = queue.newMessage(value, options)
+		a.messages = append(a.messages, message)
+	}
+	return a
 }
 
 func (a *Atomic) add(m mutation, err error) *Atomic {
@@ -107,7 +118,8 @@ func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 		Mutations:      a.mutations,
 		IdempotencyKey: rand.Text(),
 	}
-	if size := proto.Size(request); size > messageBytesMax {
+	withMessages := &gatewaypb.WriteAndEnqueueRequest{Write: request, Messages: a.messages}
+	if size := proto.Size(withMessages); size > messageBytesMax {
 		return AtomicResult{}, invalidArgument("request", "BATCH_TOO_LARGE", "the write has %d bytes: divide it into several", size)
 	}
 	for _, mutation := range a.mutations {
@@ -119,9 +131,9 @@ func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 	if err != nil {
 		return AtomicResult{}, err
 	}
-	var response gatewaypb.WriteResponse
+	response, e, mayBeApplied := a.send(ctx, withMessages)
 	defer func() { finish(Revision(response.Revision), err) }()
-	if e, mayBeApplied := a.client.callGateway(ctx, "Write", request, &response); mayBeApplied {
+	if mayBeApplied {
 		return AtomicResult{}, afterUncertainAttempt(e)
 	} else if e != nil {
 		return AtomicResult{}, e
@@ -132,6 +144,18 @@ func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 		result.Results = append(result.Results, MutationResult{one.Found, one.Counter})
 	}
 	return result, nil
+}
+
+// send uses the older call if it can, because every store has that.
+func (a *Atomic) send(ctx context.Context, request *gatewaypb.WriteAndEnqueueRequest) (_ *gatewaypb.WriteResponse, e *Error, mayBeApplied bool) {
+	var response gatewaypb.WriteAndEnqueueResponse
+	if len(request.Messages) == 0 {
+		response.Write = new(gatewaypb.WriteResponse)
+		e, mayBeApplied = a.client.callGateway(ctx, "Write", request.Write, response.Write)
+	} else {
+		e, mayBeApplied = a.client.callGateway(ctx, "WriteAndEnqueue", request, &response)
+	}
+	return cmp.Or(response.Write, new(gatewaypb.WriteResponse)), e, mayBeApplied
 }
 
 func toInts(indexes []uint32) (ints []int) {

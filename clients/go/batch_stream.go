@@ -9,19 +9,22 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 )
 
 const batchMethod = "/skerry.v1.Kv/Batch"
 
 // batchStream carries the operations for one store. Those that arrive while it is sending share the next
-// message. It lasts as long as its connection.
+// message. It lasts as long as its connection, or until it is idle once that is retired.
 //
 // From submit until it completes an attempt, the stream owns the operation.
 type batchStream struct {
 	conn               *connection
 	clusterID, storeID uint64
 	wake               chan struct{}
+	ctx                context.Context
+	end                context.CancelCauseFunc
 
 	mutex sync.Mutex
 	// queue has the operations that have not been sent, and sent has those that await a response.
@@ -38,6 +41,7 @@ var shedFailure = &failure{}
 func newBatchStream(conn *connection, clusterID, storeID uint64) *batchStream {
 	s := &batchStream{conn: conn, clusterID: clusterID, storeID: storeID, shedder: loadShedder{waitingMin: waitingCallsMin}}
 	s.wake, s.sent = make(chan struct{}, 1), map[uint64]*operation{}
+	s.ctx, s.end = context.WithCancelCause(conn.ctx)
 	go s.receive()
 	go s.supervise()
 	return s
@@ -48,7 +52,7 @@ func (s *batchStream) attempt(ctx context.Context, op *operation) *failure {
 	s.mutex.Lock()
 	if s.isClosed {
 		s.mutex.Unlock()
-		return &failure{kind: unreachable, message: context.Cause(s.conn.ctx).Error()}
+		return &failure{kind: unreachable, message: context.Cause(s.ctx).Error()}
 	}
 	if !s.enqueue(op) {
 		s.mutex.Unlock()
@@ -139,7 +143,7 @@ func (s *batchStream) complete(op *operation, f *failure) {
 func (s *batchStream) send(stream grpc.ClientStream) {
 	for sizeHint := 0; ; {
 		select {
-		case <-s.conn.ctx.Done():
+		case <-s.ctx.Done():
 			return
 		case <-s.wake:
 		}
@@ -177,14 +181,17 @@ func (s *batchStream) nextMessage(sizeHint int) []byte {
 
 func (s *batchStream) receive() {
 	description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	stream, err := s.conn.NewStream(s.conn.ctx, description, batchMethod, rawMessages)
+	stream, err := s.conn.NewStream(s.ctx, description, batchMethod, rawMessages)
 	if err == nil {
 		go s.send(stream)
 	}
 	for deliver := s.deliver; err == nil; {
 		err = stream.RecvMsg(deliver)
 	}
-	s.conn.fail(errors.New(status.Convert(err).Message()))
+	// After a GOAWAY, the other streams of the connection continue.
+	if s.end(errors.New(status.Convert(err).Message())); s.conn.GetState() == connectivity.Ready {
+		s.conn.fail(context.Cause(s.ctx))
+	}
 }
 
 func (s *batchStream) deliver(response []byte) error {
@@ -222,11 +229,23 @@ func (s *batchStream) supervise() {
 					op.keyspace.requestLookup(op.sortKey)
 				}
 			})
-		case <-s.conn.ctx.Done():
-			reason := context.Cause(s.conn.ctx).Error()
+			if s.conn.isRetired.Load() {
+				s.endIfIdle()
+			}
+		case <-s.ctx.Done():
+			reason := context.Cause(s.ctx).Error()
 			s.forEach(true, func(op *operation) { s.withdraw(op, reason) })
 			return
 		}
+	}
+}
+
+func (s *batchStream) endIfIdle() {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.queue.Len()+len(s.sent) == 0 {
+		s.end(errConnectionLost)
+		s.isClosed = true
 	}
 }
 
@@ -239,7 +258,7 @@ func (s *batchStream) hasLostLeadership(op *operation) bool {
 func (s *batchStream) forEach(closes bool, visit func(*operation)) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	s.isClosed = closes
+	s.isClosed = s.isClosed || closes
 	for _, op := range s.sent {
 		visit(op)
 	}

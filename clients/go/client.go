@@ -10,6 +10,7 @@
 package skerry
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -127,7 +128,7 @@ func (c *Config) complete() error {
 			return invalidArgument("Placement", "MALFORMED", "the placement address %q must have the form host:port", address)
 		}
 	}
-	c.Token = strings.TrimSpace(c.Token)
+	c.Token = strings.TrimSpace(strings.TrimPrefix(c.Token, byteOrderMark))
 	if len(c.Token) > tokenBytesMax || strings.ContainsFunc(c.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return invalidArgument("Token", "MALFORMED", "Config.Token is not a token: see `skerry token create`")
 	}
@@ -159,7 +160,7 @@ func (c *Config) complete() error {
 func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13}
 	if caFile != "" {
-		pem, err := os.ReadFile(caFile)
+		pem, err := readPEM(caFile)
 		if err != nil {
 			return nil, invalidArgument("TLS", "UNREADABLE", "cannot read the CA: %v", err)
 		}
@@ -169,7 +170,12 @@ func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	}
 	if certFile != "" || keyFile != "" {
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			certificate, err := tls.LoadX509KeyPair(certFile, keyFile)
+			certPEM, certError := readPEM(certFile)
+			keyPEM, keyError := readPEM(keyFile)
+			if err := cmp.Or(certError, keyError); err != nil {
+				return nil, err
+			}
+			certificate, err := tls.X509KeyPair(certPEM, keyPEM)
 			return &certificate, err
 		}
 		if _, err := config.GetClientCertificate(nil); err != nil {
@@ -177,6 +183,14 @@ func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 		}
 	}
 	return config, nil
+}
+
+// byteOrderMark begins the text files that some editors save.
+const byteOrderMark = "\uFEFF"
+
+func readPEM(path string) ([]byte, error) {
+	content, err := os.ReadFile(path)
+	return bytes.TrimPrefix(content, []byte(byteOrderMark)), err
 }
 
 // Close releases the locks and leases that the client holds, and closes its connections. Calls that are in progress fail

@@ -127,3 +127,36 @@ func TestClusterLeasesAndHolders(t *testing.T) {
 		check(t, lock.Unlock(ctx))
 	}
 }
+
+func TestClusterUpdateKeepsEncodingAndExpiry(t *testing.T) {
+	db, ctx := connectTo(t, "default"), t.Context()
+	extend := func(_ context.Context, old string, _ bool) (string, error) { return old + "b", nil }
+	for _, value := range []any{Text("a"), []byte("a"), "a"} {
+		must(db.Put(ctx, "encoded", value, TTL(time.Hour)))
+		before := must(db.Get(ctx, "encoded"))
+		updated, revision, err := UpdateWithRevision(ctx, db, "encoded", extend, KeepTTL())
+		check(t, err)
+		after := must(db.Get(ctx, "encoded"))
+		expect(t, []any{updated, after.Value.Tag, after.ExpiresAt, after.Revision}, []any{"ab", before.Value.Tag, before.ExpiresAt, revision})
+	}
+	must(Update(ctx, db, "encoded/new", extend, InitialTTL(time.Hour)))
+	created := must(db.Get(ctx, "encoded/new"))
+	expect(t, created.Value.Tag == TagJSON && !created.ExpiresAt.IsZero(), true)
+	revision := must(db.TransactionWithRevision(ctx, func(_ context.Context, tx *Tx) error { return tx.Put("encoded", 1) }))
+	expect(t, must(db.Get(ctx, "encoded")).Revision, revision)
+	_, err := db.Put(ctx, "encoded", 1, KeepTTL())
+	expectError(t, err, ErrInvalidArgument)
+}
+
+func TestClusterEnqueueing(t *testing.T) {
+	db, ctx := connectTo(t, "default"), t.Context()
+	queue := db.Queue("several")
+	expect(t, len(must(queue.EnqueueMany(ctx, []any{1, 2, 3}))), 3)
+	for _, isApplied := range []bool{true, false} {
+		result := must(db.Atomic().Check("several", 0).Put("several", 1).Enqueue(queue, 4).Commit(ctx))
+		expect(t, result.Applied, isApplied)
+	}
+	_, err := db.Atomic().Enqueue(queue, 5).Enqueue(queue, nil).Commit(ctx)
+	expectError(t, err, ErrInvalidArgument)
+	expect(t, must(queue.Count(ctx)), 4)
+}

@@ -261,6 +261,15 @@ func TestSecureCluster(t *testing.T) {
 	defer admin.Close()
 	must(admin.Put(ctx, "secret", 1))
 
+	// Some editors save files with a byte order mark, and with a carriage return.
+	saved := func(name string) string {
+		path := filepath.Join(t.TempDir(), name)
+		check(t, os.WriteFile(path, append([]byte(byteOrderMark), must(os.ReadFile(file(name)))...), 0o600))
+		return path
+	}
+	must(LoadTLS(saved("ca"), saved("user-admin"), saved("user-admin-key")))
+	check(t, must(connect("ca", "", byteOrderMark+os.Getenv("SKERRY_TEST_TOKEN")+"\r\n")).Close())
+
 	// The token's user may read and write the keys that begin with "open".
 	user := must(connect("ca", "", os.Getenv("SKERRY_TEST_TOKEN")))
 	defer user.Close()

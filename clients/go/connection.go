@@ -27,7 +27,7 @@ type dialer struct {
 	logger     *slog.Logger
 }
 
-// server is a store or a placement member, to which the client keeps at most one connection.
+// server is a store or a placement member, to which the client keeps one connection for new calls.
 type server struct {
 	address string
 	dialer  *dialer
@@ -53,7 +53,7 @@ func newServer(ctx context.Context, address string, dialer *dialer, greet func(*
 }
 
 func (s *server) openConnection() *connection {
-	if c := s.current.Load(); c != nil && c.ctx.Err() == nil {
+	if c := s.current.Load(); c != nil && c.isUsable() {
 		return c
 	}
 	return nil
@@ -97,11 +97,14 @@ func (s *server) startDial() (dialing <-chan struct{}, problem error) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if c := s.current.Load(); c != nil {
-		if c.ctx.Err() == nil {
+		if c.isUsable() {
 			return nil, nil
 		}
-		s.current.Store(nil)
-		s.problem = context.Cause(c.ctx)
+		if s.current.Store(nil); c.isRetired.Load() {
+			s.retryAt = time.Time{}
+		} else {
+			s.problem = context.Cause(c.ctx)
+		}
 	}
 	if s.dialing == nil && !time.Now().Before(s.retryAt) && s.ctx.Err() == nil {
 		s.dialing = make(chan struct{})
@@ -122,11 +125,16 @@ func (s *server) startDial() (dialing <-chan struct{}, problem error) {
 	return s.dialing, s.problem
 }
 
-// connection is one HTTP/2 connection. It is closed after any failure, which fails all of its calls.
+// connection is one HTTP/2 connection. It is closed after any failure, which fails all of its calls. After a
+// GOAWAY it is retired instead: it gets no new calls, and is closed when the last one has ended (RFC 9113, 6.8).
 type connection struct {
 	*grpc.ClientConn
 	ctx  context.Context
 	fail context.CancelCauseFunc
+	// isBroken says that a read from the socket has failed, and socketClosed is closed together with the socket.
+	isRetired, isBroken atomic.Bool
+	socketClosed        chan struct{}
+	closeOnce           sync.Once
 	// calls counts the calls that wait for the server, and hasRead says whether it has sent anything lately.
 	calls     atomic.Int64
 	hasRead   atomic.Bool
@@ -141,7 +149,7 @@ type connection struct {
 
 // newConnection returns a connection that opens its socket at the first call, and lasts until ctx ends.
 func (s *server) newConnection(ctx context.Context) (_ *connection, err error) {
-	c := &connection{}
+	c := &connection{socketClosed: make(chan struct{})}
 	var hasSocket atomic.Bool
 	openSocket := func(ctx context.Context, address string) (net.Conn, error) {
 		// gRPC would reconnect by itself, possibly to another server that has not been greeted.
@@ -170,6 +178,8 @@ func (s *server) newConnection(ctx context.Context) (_ *connection, err error) {
 	return c, nil
 }
 
+func (c *connection) isUsable() bool { return c.ctx.Err() == nil && !c.isRetired.Load() }
+
 var errConnectionLost = errors.New("the connection was lost")
 
 // dial returns a connection on which the server has responded.
@@ -182,14 +192,24 @@ func (s *server) dial() (*connection, error) {
 		c.fail(err)
 		return nil, fmt.Errorf("cannot connect: %s", status.Convert(err).Message())
 	}
-	go func() {
-		c.WaitForStateChange(c.ctx, connectivity.Ready)
-		if c.fail(errConnectionLost); s.ctx.Err() == nil {
-			s.dialer.logger.Warn("skerry: disconnected", "address", s.address, "error", context.Cause(c.ctx))
-		}
-	}()
+	go s.awaitEnd(c)
 	go s.detectFrozenServer(c)
 	return c, nil
+}
+
+// awaitEnd closes a connection that is lost, and retires one that has received a GOAWAY. gRPC reports both as the
+// same change of state, and after a GOAWAY it closes the socket when the last stream has ended.
+func (s *server) awaitEnd(c *connection) {
+	defer c.fail(errConnectionLost)
+	if c.WaitForStateChange(c.ctx, connectivity.Ready); c.ctx.Err() == nil && !c.isBroken.Load() {
+		c.isRetired.Store(true)
+		select {
+		case <-c.socketClosed:
+		case <-c.ctx.Done():
+		}
+	} else if c.fail(errConnectionLost); s.ctx.Err() == nil {
+		s.dialer.logger.Warn("skerry: disconnected", "address", s.address, "error", context.Cause(c.ctx))
+	}
 }
 
 // greetMember accepts any server, because each call to placement names the cluster.
@@ -209,6 +229,13 @@ func (c *connection) checkHealth() error {
 // probe makes the server send something. Any response counts, even an error. On a slow link, the probe waits
 // behind a large request, so the server may then respond on a second connection instead.
 func (s *server) probe(c *connection) {
+	if c.isRetired.Load() {
+		// It accepts no calls, so the server must respond on its successor.
+		if next, err := s.connect(c.ctx, time.Now().Add(connectTimeout)); err == nil && next.checkHealth() == nil {
+			c.hasRead.Store(true)
+		}
+		return
+	}
 	if c.isUploading() {
 		go func() {
 			if second, err := s.newConnection(c.ctx); err == nil {
@@ -277,7 +304,15 @@ func (s observedSocket) Read(b []byte) (int, error) {
 		s.owner.hasRead.Store(true)
 		s.owner.bytesRead.Add(int64(n))
 	}
+	if err != nil && !errors.Is(err, net.ErrClosed) {
+		s.owner.isBroken.Store(true)
+	}
 	return n, err
+}
+
+func (s observedSocket) Close() error {
+	defer s.owner.closeOnce.Do(func() { close(s.owner.socketClosed) })
+	return s.Conn.Close()
 }
 
 func (s observedSocket) Write(b []byte) (int, error) {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -239,4 +240,29 @@ func TestFinishedUploadDoesNotExcuseLaterSilence(t *testing.T) {
 	put(1)
 	receive(t, conn.ctx.Done())
 	expect(t, strings.HasPrefix(context.Cause(conn.ctx).Error(), "no response"), true)
+}
+
+func TestCallsContinueAfterGoaway(t *testing.T) {
+	cluster := startFakeCluster(t, grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: time.Second}))
+	client := cluster.connect(Config{})
+	put := func() <-chan error {
+		return start(func() error { _, err := client.Put(t.Context(), "a", 1); return err })
+	}
+	conn := must(client.stores.chooseFor(&route{leader: 1}, 0).connect(t.Context(), time.Now().Add(patience)))
+	stream := must(conn.openLongStream(t.Context(), "Watch", &gatewaypb.WatchRequest{}, false))
+	watch := cluster.nextCall(&gatewaypb.WatchRequest{})
+	earlier := put()
+	op := cluster.nextOp()
+	eventually(t, conn.isRetired.Load)
+
+	later := put()
+	cluster.nextOp().succeed()
+	check(t, receive(t, later))
+	op.succeed()
+	check(t, receive(t, earlier))
+	watch.sendChanges(t, putChange("a", 1))
+	check(t, stream.receive(&gatewaypb.WatchResponse{}))
+	stream.close()
+	receive(t, conn.ctx.Done())
+	expect(t, context.Cause(conn.ctx), errConnectionLost)
 }

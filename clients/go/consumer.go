@@ -27,7 +27,8 @@ type Message struct {
 
 // ConsumeOptions has the options of [Queue.Consume].
 type ConsumeOptions struct {
-	// Concurrency is the number of messages that are handled at the same time. The default is 1.
+	// Concurrency is the number of messages that are handled at the same time. The default is 1. It is fewer while
+	// their values have 64 MiB.
 	Concurrency int
 	// VisibilityTimeout is how long a message stays hidden after its consumer has died. The default is 30 seconds,
 	// and the minimum is 1 second.
@@ -50,9 +51,9 @@ type ConsumeOptions struct {
 // delivered again after a backoff, or becomes a dead letter.
 //
 // When ctx ends, Consume stops claiming messages, waits for the running handlers and returns nil. That does not
-// cancel a handler's context, which ends when another consumer may receive its message: the delivery has expired,
-// its store has failed, or the client is closed. Consume continues at another store, and returns only an error that
-// no retry can fix.
+// cancel a handler's context, which ends when another consumer may receive its message: no store has renewed it in
+// time, or the client is closed. If a store fails, Consume and its handlers continue with another one. It returns
+// only an error that no retry can fix.
 func (q *Queue) Consume(ctx context.Context, handle func(context.Context, Message) error, options ConsumeOptions) error {
 	start, err := q.encodeConsumeOptions(options)
 	if err != nil {
@@ -61,10 +62,18 @@ func (q *Queue) Consume(ctx context.Context, handle func(context.Context, Messag
 	if handle == nil {
 		return invalidArgument("handle", "MISSING", "Consume needs a handler")
 	}
-	c := &consumer{client: q.client, start: start, handle: handle, slots: make(chan struct{}, start.Concurrency)}
+	keeping, abandon := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer abandon(nil)
+	defer context.AfterFunc(q.client.ctx, func() { abandon(closedError()) })()
+	keeper := &claimKeeper{client: q.client, start: start, ctx: keeping, claims: map[*claim]bool{}}
+	if !options.NoRenew {
+		go keeper.renewRepeatedly()
+	}
+	c := &consumer{keeper: keeper, handle: handle, running: ctx, unfinished: map[string]bool{}}
+	c.slots = make(chan struct{}, start.Concurrency)
 	defer c.handlers.Wait()
-	e, _ := q.client.failOver(ctx, 0, func(_ *store, conn *connection) error { return c.runAt(ctx, conn) })
-	if e != nil && ctx.Err() == nil {
+	if e, _ := q.client.failOver(ctx, 0, c.runAt); e != nil && ctx.Err() == nil {
+		abandon(e)
 		return e
 	}
 	return nil
@@ -92,6 +101,7 @@ func (q *Queue) encodeConsumeOptions(options ConsumeOptions) (*gatewaypb.StartCo
 		MaxAttempts:         uint32(min(uint64(options.MaxAttempts), math.MaxUint32)),
 		DiscardDeadLetters:  options.DiscardDeadLetters,
 		HeartbeatMs:         heartbeatMs,
+		WillAccept:          true,
 	}
 	for _, delay := range options.Backoff {
 		if delay < 0 {
@@ -108,20 +118,46 @@ func (q *Queue) encodeConsumeOptions(options ConsumeOptions) (*gatewaypb.StartCo
 	return start, nil
 }
 
-// consumer is one call of Consume. The store claims, renews and retries the messages.
+// consumer is one call of Consume. A store claims the messages, and the consumer accepts each before its handler
+// starts. A store of release 0.4.0 sends no receipts, and then renews and settles the deliveries of its own stream.
 type consumer struct {
-	client *Client
-	start  *gatewaypb.StartConsumer
+	keeper *claimKeeper
 	handle func(context.Context, Message) error
+	// running ends when the consumer must stop claiming.
+	running context.Context
 	// slots has an element for each running handler. Those of a failed stream count until they return.
 	slots    chan struct{}
 	handlers sync.WaitGroup
+
+	mu sync.Mutex
+	// unfinished has the receipts of the deliveries that were accepted, and reports is that of the latest stream.
+	unfinished map[string]bool
+	reports    *finishReports
+}
+
+// finishReports has the receipts that a stream has yet to report as finished.
+type finishReports struct {
+	receipts [][]byte
+	wake     chan struct{}
+}
+
+// offer is a delivery that waits for the response to its acceptance.
+type offer struct {
+	*gatewaypb.Delivery
+	sentAt time.Time
 }
 
 // runAt handles the deliveries of one store. It returns nil once the store has stopped the consumer.
-func (c *consumer) runAt(ctx context.Context, conn *connection) error {
-	first := &gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Start{Start: c.start}}
-	stream, err := conn.openLongStream(ctx, "Consume", first, false)
+func (c *consumer) runAt(target *store, conn *connection) error {
+	first := &gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Start{Start: c.keeper.start}}
+	reports := &finishReports{wake: make(chan struct{}, 1)}
+	c.mu.Lock()
+	for receipt := range c.unfinished {
+		first.Unfinished = append(first.Unfinished, []byte(receipt))
+	}
+	c.reports = reports
+	c.mu.Unlock()
+	stream, err := conn.openLongStream(c.running, "Consume", first, false)
 	if err != nil {
 		return err
 	}
@@ -133,72 +169,137 @@ func (c *consumer) runAt(ctx context.Context, conn *connection) error {
 		defer sending.Unlock()
 		_ = stream.SendMsg(request)
 	}
-	defer context.AfterFunc(ctx, func() {
-		send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Stop{Stop: true}})
-	})()
-	go c.confirmRepeatedly(stream.ctx, send)
-	// unsettled maps the id of a delivery to the function that cancels its handler.
-	var unsettled sync.Map
+	go c.report(stream.ctx, reports, send)
+	offers := map[uint64]offer{}
+	defer func() {
+		for _, unstarted := range offers {
+			release := &gatewaypb.Settlement{Receipt: unstarted.Receipt, Outcome: &gatewaypb.Settlement_Release{Release: true}}
+			// The keeper logs a failure, after which the message expires.
+			c.handlers.Go(func() { _ = c.keeper.record(release) })
+		}
+	}()
+	// onStream maps the id of a delivery without a receipt to the function that cancels its handler.
+	var onStream sync.Map
 	for {
 		var response gatewaypb.ConsumeResponse
-		if err := stream.receive(&response); err == io.EOF && ctx.Err() != nil {
+		if err := stream.receive(&response); err == io.EOF && c.running.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
 		}
 		switch event := response.Response.(type) {
 		case *gatewaypb.ConsumeResponse_Delivery:
-			handlerCtx, cancel := context.WithCancelCause(stream.ctx)
-			unsettled.Store(event.Delivery.DeliveryId, cancel)
-			c.handlers.Go(func() {
-				defer cancel(nil)
-				defer unsettled.Delete(event.Delivery.DeliveryId)
-				c.deliver(handlerCtx, event.Delivery, send)
-			})
+			if delivery := event.Delivery; len(delivery.Receipt) == 0 {
+				c.deliverOnStream(stream.ctx, delivery, &onStream, send)
+			} else {
+				c.keeper.preferred.Store(target)
+				offers[delivery.DeliveryId] = offer{delivery, time.Now()}
+				send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Accept{Accept: delivery.DeliveryId}})
+			}
+		case *gatewaypb.ConsumeResponse_Accepted:
+			if accepted, ok := offers[event.Accepted.DeliveryId]; ok {
+				delete(offers, accepted.DeliveryId)
+				c.deliver(accepted.Delivery, c.keeper.add(event.Accepted.Claim, accepted.sentAt))
+			}
 		case *gatewaypb.ConsumeResponse_Expired:
-			if cancel, ok := unsettled.Load(event.Expired); ok {
-				cancel.(context.CancelCauseFunc)(&Error{Code: ErrDeadlineExceeded, Message: "the visibility timeout of the message expired"})
+			if cancel, ok := onStream.Load(event.Expired); ok {
+				cancel.(context.CancelCauseFunc)(expiredError())
 			}
 		case *gatewaypb.ConsumeResponse_Warning:
-			c.client.config.Logger.WarnContext(ctx, "skerry: a consumer has failed and will retry", "error", event.Warning)
+			c.keeper.client.config.Logger.WarnContext(c.running, "skerry: a consumer has failed and will retry", "error", event.Warning)
 		}
 	}
 }
 
-func (c *consumer) confirmRepeatedly(ctx context.Context, send func(*gatewaypb.ConsumeRequest)) {
-	ticker := time.NewTicker(time.Duration(c.start.VisibilityTimeoutMs) * time.Millisecond / confirmationsPerVisibilityTimeout)
+// report sends the confirmations, the finished receipts and the stop.
+func (c *consumer) report(ctx context.Context, reports *finishReports, send func(*gatewaypb.ConsumeRequest)) {
+	ticker := time.NewTicker(c.keeper.visibilityTimeout() / confirmationsPerVisibilityTimeout)
 	defer ticker.Stop()
-	for {
+	for stopping := c.running.Done(); ; {
 		select {
 		case <-ticker.C:
-			send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Confirm{Confirm: true}})
+		case <-reports.wake:
+		case <-stopping:
 		case <-ctx.Done():
 			return
 		}
+		request := &gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Confirm{Confirm: true}}
+		c.mu.Lock()
+		request.Finished, reports.receipts = reports.receipts, nil
+		c.mu.Unlock()
+		// The stop must not follow a finished receipt, or the store would claim another message.
+		if stopping != nil && c.running.Err() != nil {
+			request.Request, stopping = &gatewaypb.ConsumeRequest_Stop{Stop: true}, nil
+		}
+		send(request)
 	}
 }
 
-// deliver runs the handler and settles the delivery, however the handler ends.
-func (c *consumer) deliver(ctx context.Context, delivery *gatewaypb.Delivery, send func(*gatewaypb.ConsumeRequest)) {
+func (c *consumer) deliver(delivery *gatewaypb.Delivery, claim *claim) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unfinished[string(delivery.Receipt)] = true
+	c.handlers.Go(func() {
+		c.runHandler(claim.ctx, delivery, func(failure *string) {
+			outcome := &gatewaypb.Settlement{Outcome: &gatewaypb.Settlement_Ack{Ack: true}}
+			if failure != nil {
+				outcome.Outcome = &gatewaypb.Settlement_Fail{Fail: *failure}
+			}
+			c.keeper.settle(c.running, claim, outcome)
+			c.finish(delivery.Receipt)
+		})
+	})
+}
+
+func (c *consumer) finish(receipt []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.unfinished, string(receipt))
+	c.reports.receipts = append(c.reports.receipts, receipt)
+	select {
+	case c.reports.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (c *consumer) deliverOnStream(ctx context.Context, delivery *gatewaypb.Delivery, cancels *sync.Map, send func(*gatewaypb.ConsumeRequest)) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	cancels.Store(delivery.DeliveryId, cancel)
+	c.handlers.Go(func() {
+		defer cancel(nil)
+		defer cancels.Delete(delivery.DeliveryId)
+		c.runHandler(ctx, delivery, func(failure *string) {
+			request := &gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Ack{Ack: delivery.DeliveryId}}
+			if failure != nil {
+				request.Request = &gatewaypb.ConsumeRequest_Fail{Fail: &gatewaypb.FailDelivery{DeliveryId: delivery.DeliveryId, Error: *failure}}
+			}
+			send(request)
+		})
+	})
+}
+
+// runHandler calls settle however the handler ends, with nil after a success.
+func (c *consumer) runHandler(ctx context.Context, delivery *gatewaypb.Delivery, settle func(failure *string)) {
 	var err error = &Error{Code: ErrAborted, Message: "the handler has exited its goroutine"}
 	defer func() {
 		if thrown := recover(); thrown != nil {
 			err = fmt.Errorf("panic: %v\n%s", thrown, debug.Stack())
 		}
 		if err == nil {
-			send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Ack{Ack: delivery.DeliveryId}})
+			settle(nil)
 			return
 		}
-		c.client.config.Logger.WarnContext(ctx, "skerry: the handler of a message has failed", "id", delivery.Id, "error", err)
+		c.keeper.client.config.Logger.WarnContext(ctx, "skerry: the handler of a message has failed", "id", delivery.Id, "error", err)
 		// The conversion also replaces invalid UTF-8, which a request cannot carry.
 		text := []rune(fmt.Sprint(err))
-		failure := &gatewaypb.FailDelivery{DeliveryId: delivery.DeliveryId, Error: string(text[:min(len(text), failureTextMax)])}
-		send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Fail{Fail: failure}})
+		settle(new(string(text[:min(len(text), failureTextMax)])))
 	}()
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 		return
 	}

@@ -138,19 +138,20 @@ func gatewayStatus(code Code, details map[string]string) error {
 	return must(status.New(codes.Aborted, "scripted").WithDetails(info)).Err()
 }
 
-func startFakeCluster(t *testing.T) *fakeCluster {
+// startFakeCluster passes the options to the servers of the stores.
+func startFakeCluster(t *testing.T, options ...grpc.ServerOption) *fakeCluster {
 	c := &fakeCluster{t: t, ops: make(chan fakeOp, 2*streamOpsMax), calls: make(chan fakeCall, 16)}
 	c.pushes, c.sessionMetadata = make(chan *kvpb.WatchRoutesResponse), make(chan metadata.MD, 16)
 	for id := uint64(1); id <= 3; id++ {
-		c.stores = append(c.stores, &kvpb.Store{StoreId: id, Address: c.serve(id)})
+		c.stores = append(c.stores, &kvpb.Store{StoreId: id, Address: c.serve(id, options...)})
 	}
 	c.placement = c.serve(0)
 	return c
 }
 
-func (c *fakeCluster) serve(storeID uint64) (address string) {
+func (c *fakeCluster) serve(storeID uint64, options ...grpc.ServerOption) (address string) {
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
-	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+	server := grpc.NewServer(append(options, grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(stream)
 		switch service, name := path.Split(method); {
 		case service == placementService && storeID == 0:
@@ -170,7 +171,7 @@ func (c *fakeCluster) serve(storeID uint64) (address string) {
 			return c.serveBatch(storeID, stream)
 		}
 		return status.Error(codes.Unimplemented, method)
-	}), grpc.StaticStreamWindowSize(receiveWindowBytes), grpc.StaticConnWindowSize(receiveWindowBytes))
+	}), grpc.StaticStreamWindowSize(receiveWindowBytes), grpc.StaticConnWindowSize(receiveWindowBytes))...)
 	go server.Serve(listener)
 	c.t.Cleanup(server.Stop)
 	return listener.Addr().String()

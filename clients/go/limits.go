@@ -143,7 +143,11 @@ const (
 	visibilityTimeoutDefault = 30 * time.Second
 	// A consumer shows that it is alive this many times per visibility timeout.
 	confirmationsPerVisibilityTimeout = 4
-	// A lease is renewed this many times per TTL. One store may take one such interval, or leaseAttemptMin.
+	// claimBatchMax bounds the claims that one call renews or settles, so that a store finishes it in one attempt.
+	claimBatchMax = 256
+	// settleTimeout is how long a consumer that is stopping tries to record an outcome. One store gets half of it.
+	settleTimeout = 10 * time.Second
+	// A lease or claim is renewed this many times per TTL. One store may take one such interval, or leaseAttemptMin.
 	renewalsPerTTL  = 4
 	leaseAttemptMin = 500 * time.Millisecond
 

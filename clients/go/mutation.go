@@ -13,8 +13,8 @@ type mutation struct {
 	lease *Lease
 }
 
-func putMutation(key Key, value any, options []WriteOption) (mutation, error) {
-	stored, expiry, err := encodePut(value, options)
+func putMutation(key Key, value any, options []WriteOption, isInTransaction bool) (mutation, error) {
+	stored, expiry, err := encodePut(value, options, isInTransaction)
 	if err != nil {
 		return mutation{}, err
 	}

@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"skerry/internal/pb/gatewaypb"
 )
 
@@ -43,28 +45,45 @@ type EnqueueOption struct{ delay time.Duration }
 func Delay(delay time.Duration) EnqueueOption { return EnqueueOption{delay} }
 
 // Enqueue adds a message of up to 1 MiB, and returns its id. The value is encoded as by [Client.Put]. The retries of
-// one call add the message at most once. [Tx.Enqueue] adds one together with other writes.
+// one call add the message at most once. [Atomic.Enqueue] and [Tx.Enqueue] add one together with other writes.
 func (q *Queue) Enqueue(ctx context.Context, value any, options ...EnqueueOption) (id string, _ error) {
-	message, err := q.newMessage(value, options)
+	ids, err := q.EnqueueMany(ctx, []any{value}, options...)
 	if err != nil {
 		return "", err
+	}
+	return ids[0], nil
+}
+
+// EnqueueMany adds up to 1,000 messages atomically and in their order, and returns their ids.
+func (q *Queue) EnqueueMany(ctx context.Context, values []any, options ...EnqueueOption) (ids []string, _ error) {
+	if len(values) == 0 {
+		return nil, q.err
+	}
+	request := &gatewaypb.EnqueueRequest{Keyspace: q.client.config.Keyspace, IdempotencyKey: rand.Text()}
+	for _, value := range values {
+		message, err := q.newMessage(value, options)
+		if err != nil {
+			return nil, err
+		}
+		request.Messages = append(request.Messages, message)
+	}
+	if size := proto.Size(request); size > messageBytesMax {
+		return nil, invalidArgument("values", "BATCH_TOO_LARGE", "the messages have %d bytes: enqueue fewer at a time", size)
 	}
 	ctx, cancel := q.client.withTimeout(ctx)
 	defer cancel()
 	ctx, cancelRetries := context.WithTimeout(ctx, atomicRetryMax)
 	defer cancelRetries()
-	request := &gatewaypb.EnqueueRequest{Keyspace: q.client.config.Keyspace, IdempotencyKey: rand.Text()}
-	request.Messages = append(request.Messages, message)
 	var response gatewaypb.EnqueueResponse
 	if e, mayBeApplied := q.client.callGateway(ctx, "Enqueue", request, &response); mayBeApplied {
-		return "", afterUncertainAttempt(e)
+		return nil, afterUncertainAttempt(e)
 	} else if e != nil {
-		return "", e
+		return nil, e
 	}
-	if len(response.Ids) != 1 {
-		return "", &Error{Code: ErrInternal, Message: "the store did not return the id", MayBeApplied: true}
+	if len(response.Ids) != len(values) {
+		return nil, &Error{Code: ErrInternal, Message: "the store did not return the ids", MayBeApplied: true}
 	}
-	return response.Ids[0], nil
+	return response.Ids, nil
 }
 
 func (q *Queue) newMessage(value any, options []EnqueueOption) (*gatewaypb.NewMessage, error) {

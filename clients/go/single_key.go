@@ -30,7 +30,7 @@ func (c *Client) Get(ctx context.Context, key Key) (Entry, error) {
 // Put sets the value of a key. A []byte, a [Text], a [Counter] and a [Value] are stored as such, and any other
 // value as JSON. Without a [TTL], the entry never expires.
 func (c *Client) Put(ctx context.Context, key Key, value any, options ...WriteOption) (Revision, error) {
-	stored, expiry, err := encodePut(value, options)
+	stored, expiry, err := encodePut(value, options, false)
 	if err != nil {
 		return 0, err
 	}
@@ -54,7 +54,7 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 	}
 	sum := &kvpb.Fold{By: kvpb.Folding_FOLDING_SUM, Operand: encodeCounter(by)}
 	mutation := kvpb.Mutation{Op: &kvpb.Mutation_Fold{Fold: sum}, ExpireInMs: expiry.ttlMs}
-	if expiry.keepsExisting {
+	if expiry.keepsExisting && expiry.ttlMs > 0 {
 		mutation.Op = &kvpb.Mutation_FoldKeepingExpiry{FoldKeepingExpiry: sum}
 	}
 	_, findings, err := c.write(ctx, key, &mutation, expiry.lease, true)
@@ -101,14 +101,18 @@ func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, le
 type WriteOption struct {
 	ttl           time.Duration
 	keepsExisting bool
+	hasNoTTL      bool
 	lease         *Lease
 }
 
 // TTL makes the entry expire this long after the write.
 func TTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl} }
 
-// InitialTTL makes a counter expire this long after the increment that creates it, as in a rate limit with
-// fixed windows. An existing counter keeps its expiry.
+// KeepTTL makes [Update] or [Tx.Put] keep the expiry of an existing entry. A new entry never expires.
+func KeepTTL() WriteOption { return WriteOption{keepsExisting: true, hasNoTTL: true} }
+
+// InitialTTL makes an entry expire this long after the write that creates it, as in a rate limit with fixed
+// windows. An existing entry keeps its expiry. It applies to increments, [Update] and [Tx.Put].
 func InitialTTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl, keepsExisting: true} }
 
 // WithLease makes the entry live for as long as the lease. A later write without it detaches the entry.
@@ -122,7 +126,7 @@ type expiry struct {
 
 func collectExpiry(options []WriteOption) (e expiry, _ error) {
 	for _, option := range options {
-		if option.ttl < time.Millisecond {
+		if option.ttl < time.Millisecond && !option.hasNoTTL {
 			return e, invalidArgument("ttl", "OUT_OF_RANGE", "the TTL is %v, and must be at least 1ms", option.ttl)
 		}
 		e = expiry{uint64(option.ttl.Milliseconds()), option.keepsExisting, option.lease}
@@ -130,13 +134,13 @@ func collectExpiry(options []WriteOption) (e expiry, _ error) {
 	return e, nil
 }
 
-func encodePut(value any, options []WriteOption) (Value, expiry, error) {
+func encodePut(value any, options []WriteOption, isInTransaction bool) (Value, expiry, error) {
 	e, err := collectExpiry(options)
 	if err != nil {
 		return Value{}, e, err
 	}
-	if e.keepsExisting {
-		return Value{}, e, invalidArgument("ttl", "CONTRADICTORY", "InitialTTL applies only to Increment: use TTL")
+	if e.keepsExisting && !isInTransaction {
+		return Value{}, e, invalidArgument("ttl", "CONTRADICTORY", "this Put cannot keep an expiry: use TTL, or call Update")
 	}
 	stored, err := encodeValue(value)
 	return stored, e, err

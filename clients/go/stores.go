@@ -34,7 +34,7 @@ func (s *store) openBatchStream(ctx context.Context, deadline time.Time, cluster
 	}
 	s.streamMutex.Lock()
 	defer s.streamMutex.Unlock()
-	if stream := s.stream.Load(); stream == nil || stream.conn.ctx.Err() != nil {
+	if stream := s.stream.Load(); stream == nil || !stream.conn.isUsable() {
 		s.stream.Store(newBatchStream(conn, clusterID, s.id))
 	}
 	return s.stream.Load(), nil

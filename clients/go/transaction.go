@@ -5,8 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"math"
-	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -15,11 +13,19 @@ import (
 
 // Transaction runs body as a strictly serializable transaction, and returns once its writes are durable. After a
 // conflict or the failure of a store, body runs again, so it must have no other effects. If body returns an error
-// or panics, nothing is written, and Transaction returns that error or continues the panic.
+// or panics, nothing is written, and Transaction returns that error or continues the panic. It does so only if the
+// reads of that attempt were consistent, and otherwise runs body again.
 //
 // The deadline covers all attempts, and is at most 30 minutes. body should use the context that it receives. It ends
 // with the attempt, and lets the client detect writes that bypass tx.
 func (c *Client) Transaction(ctx context.Context, body func(ctx context.Context, tx *Tx) error) error {
+	_, err := c.transact(ctx, nil, body)
+	return err
+}
+
+// TransactionWithRevision is like [Client.Transaction], and also returns the revision of the writes, or 0 if there
+// were none.
+func (c *Client) TransactionWithRevision(ctx context.Context, body func(ctx context.Context, tx *Tx) error) (Revision, error) {
 	return c.transact(ctx, nil, body)
 }
 
@@ -27,59 +33,9 @@ func (c *Client) Transaction(ctx context.Context, body func(ctx context.Context,
 // body were a consistent snapshot.
 func (c *Client) View(ctx context.Context, body func(ctx context.Context, tx *ReadTx) error) error {
 	if body == nil {
-		return c.transact(ctx, nil, nil)
+		return c.Transaction(ctx, nil)
 	}
-	return c.transact(ctx, nil, func(ctx context.Context, tx *Tx) error { return body(ctx, &tx.ReadTx) })
-}
-
-// DeleteEntry is returned as the error of the function of [Update], to delete the entry.
-var DeleteEntry = errors.New("skerry: delete the entry")
-
-// Update is a transaction that reads one key and writes it, and returns the new value. change receives the current
-// value, or the zero value if the key does not exist. It may be called again after a conflict. Concurrent updates of
-// a key wait in a queue. A counter stays a counter if T is an integer. Without an option, the entry never expires.
-func Update[T any](ctx context.Context, c *Client, key Key, change func(ctx context.Context, old T, exists bool) (T, error), options ...WriteOption) (T, error) {
-	var updated, none T
-	encoded, err := appendKey(nil, key)
-	if err != nil {
-		return none, err
-	}
-	if err := c.checkNestedWrite(ctx, encoded); err != nil {
-		return none, err
-	}
-	err = c.transact(ctx, encoded, func(ctx context.Context, tx *Tx) (err error) {
-		var old T
-		if tx.declared.Exists() {
-			if err := tx.declared.Value.Decode(&old); err != nil {
-				return err
-			}
-		}
-		if updated, err = change(ctx, old, tx.declared.Exists()); errors.Is(err, DeleteEntry) {
-			updated = none
-			return tx.Delete(key)
-		} else if err != nil {
-			return err
-		}
-		if tx.declared.Value.Tag == TagCounter {
-			return tx.Put(key, asCounter(updated), options...)
-		}
-		return tx.Put(key, updated, options...)
-	})
-	if err != nil {
-		return none, err
-	}
-	return updated, nil
-}
-
-// asCounter converts an integer, and returns any other value unchanged.
-func asCounter(value any) any {
-	switch number := reflect.ValueOf(value); {
-	case number.CanInt():
-		return Counter(number.Int())
-	case number.CanUint() && number.Uint() <= math.MaxInt64:
-		return Counter(number.Uint())
-	}
-	return value
+	return c.Transaction(ctx, func(ctx context.Context, tx *Tx) error { return body(ctx, &tx.ReadTx) })
 }
 
 // transaction is one call of Transaction. The store retries, queues and commits, and asks for each attempt.
@@ -93,13 +49,14 @@ type transaction struct {
 	// id and storeID belong to the current stream.
 	id      string
 	storeID uint64
-	// result is what the call returns, once runAt has returned nil.
-	result error
+	// revision and result are what the call returns, once runAt has returned nil.
+	revision uint64
+	result   error
 }
 
-func (c *Client) transact(ctx context.Context, declared []byte, body func(context.Context, *Tx) error) error {
+func (c *Client) transact(ctx context.Context, declared []byte, body func(context.Context, *Tx) error) (Revision, error) {
 	if body == nil {
-		return invalidArgument("body", "MISSING", "a transaction needs a function")
+		return 0, invalidArgument("body", "MISSING", "a transaction needs a function")
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
@@ -117,9 +74,9 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	}
 	if e, _ := c.failOverGated(ctx, isContended, run); e != nil {
 		e.MayBeApplied = false
-		return e
+		return 0, e
 	}
-	return t.result
+	return Revision(t.revision), t.result
 }
 
 // runAt runs attempts at one store. If it returns an error, nothing was written, and another store may be tried.
@@ -162,8 +119,29 @@ func (t *transaction) runAt(ctx context.Context, target *store, conn *connection
 }
 
 // attempt calls the function once. It returns the request for the next attempt, or sets the result.
-func (t *transaction) attempt(ctx context.Context, tx *Tx) (*gatewaypb.TransactionResponse, error) {
+func (t *transaction) attempt(ctx context.Context, tx *Tx) (response *gatewaypb.TransactionResponse, err error) {
+	hasReturned := false
+	// The decision precedes the recovery, so that a genuine panic keeps its stack.
+	defer func() {
+		if hasReturned {
+			return
+		}
+		response, err = t.conclude(ctx, tx, &Error{Code: ErrAborted, Message: "the function of the transaction has panicked"})
+		if response.GetRolledBack() || tx.misuse != nil {
+			return
+		}
+		if thrown := recover(); thrown != nil {
+			const message = "skerry: ignoring the panic of an attempt whose reads may have been inconsistent"
+			t.client.config.Logger.DebugContext(ctx, message, "panic", thrown)
+		}
+	}()
 	bodyError := tx.run(ctx, t.body)
+	hasReturned = true
+	return t.conclude(ctx, tx, bodyError)
+}
+
+// conclude commits or rolls back an attempt whose function has ended.
+func (t *transaction) conclude(ctx context.Context, tx *Tx, bodyError error) (*gatewaypb.TransactionResponse, error) {
 	if tx.misuse != nil {
 		t.result = tx.misuse
 		return nil, nil
@@ -191,11 +169,13 @@ func (t *transaction) attempt(ctx context.Context, tx *Tx) (*gatewaypb.Transacti
 	request.Request = &gatewaypb.TransactionRequest_Commit{Commit: true}
 	response, err := tx.exchange(request)
 	if err != nil && tx.hasWritten && gatewayError(err).MayBeApplied {
-		revision, err := t.resolve(ctx, gatewayError(err))
-		finish(Revision(revision), err)
+		t.revision, err = t.resolve(ctx, gatewayError(err))
+		// An outcome that is still unknown is in the result.
+		finish(Revision(t.revision), t.result)
 		return nil, err
 	}
-	finish(Revision(response.GetCommitted().GetRevision()), nil)
+	t.revision = response.GetCommitted().GetRevision()
+	finish(Revision(t.revision), nil)
 	return response, err
 }
 

@@ -133,3 +133,25 @@ func TestRangeDeletionIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
 	cluster.nextCall(&gatewaypb.DeleteRangeRequest{}).end <- errBroken
 	expectError(t, receive(t, result), ErrUndetermined)
 }
+
+func TestPanicContinuesOnlyAfterConsistentReads(t *testing.T) {
+	cluster := startFakeCluster(t)
+	db, runs := cluster.connect(Config{}), 0
+	thrown := make(chan any, 1)
+	go func() {
+		defer func() { thrown <- recover() }()
+		_ = db.View(t.Context(), func(context.Context, *ReadTx) error { runs++; panic(runs) })
+	}()
+	broken, _ := cluster.nextTransaction()
+	expect(t, broken.nextRequest(t).GetRollback(), true)
+	broken.end <- errBroken
+	call, _ := cluster.nextTransaction()
+	for _, response := range []*gatewaypb.TransactionResponse{
+		{Response: &gatewaypb.TransactionResponse_Attempt{Attempt: &gatewaypb.TransactionAttempt{Number: 2}}},
+		{Response: &gatewaypb.TransactionResponse_RolledBack{RolledBack: true}},
+	} {
+		expect(t, call.nextRequest(t).GetRollback(), true)
+		check(t, call.SendMsg(response))
+	}
+	expect(t, receive(t, thrown), 3)
+}

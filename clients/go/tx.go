@@ -129,7 +129,7 @@ func (tx *ReadTx) Count(r Range) (int64, error) {
 
 // Put sets a value, like [Client.Put].
 func (tx *Tx) Put(key Key, value any, options ...WriteOption) error {
-	return tx.mutate(putMutation(key, value, options))
+	return tx.mutate(putMutation(key, value, options, true))
 }
 
 // Delete removes a key, like [Client.Delete].
