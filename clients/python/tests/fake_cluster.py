@@ -123,7 +123,8 @@ class FakeCluster:
 
     async def _on_gateway(self, stream: Stream, request: Any) -> None:
         await stream.requests.put(request)
-        if not isinstance(request, gateway.LockRequest) or request.HasField("acquire"):
+        is_duplex = isinstance(request, (gateway.LockRequest, gateway.ConsumeRequest))
+        if not is_duplex or request.WhichOneof("request") in ("acquire", "start"):
             await self._calls.put(stream)
 
     async def __aenter__(self) -> "FakeCluster":
@@ -142,7 +143,7 @@ class FakeCluster:
             "skerry.v1.Kv": {"Batch": self._streaming(kv.BatchRequest, self._on_batch)},
             "skerry.gateway.v1.Gateway": {
                 name: self._streaming(getattr(gateway, f"{name}Request"), self._on_gateway)
-                for name in ("Write", "Watch", "Changes", "Lock")
+                for name in ("Write", "Watch", "Changes", "Lock", "Consume")
             },
         }
         self._server.add_generic_rpc_handlers(

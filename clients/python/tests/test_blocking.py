@@ -289,3 +289,23 @@ def test_an_interrupt_ends_a_transaction_and_a_consumer_and_an_exit_releases_a_l
     expected = ["None", "interrupted", "interrupted", "1", "interrupted", "2", "interrupted", "[None]"]
     assert run_program(cluster, code) == expected
     assert run_program(cluster, "print(kv.get('interrupted'))") == ["None"]
+
+
+def test_a_handler_that_returns_unfinished_work_has_not_succeeded(cluster: Cluster) -> None:
+    code = """
+        from concurrent.futures import ThreadPoolExecutor
+
+        def handle(message):
+            print(message.last_error)
+            return pool.submit(int, "a") if message.attempt == 1 else (print(one) for one in "a")
+
+        queue = kv.queue("unfinished")
+        queue.enqueue_many(["job"])
+        with ThreadPoolExecutor(1) as pool:
+            try:
+                queue.consume(handle, backoff=[0])
+            except skerry.InvalidArgumentError as error:
+                print(error.reason, queue.count())
+    """
+    failure = "ValueError: invalid literal for int() with base 10: 'a'"
+    assert run_program(cluster, code) == ["None", failure, "WRONG_TYPE 1"]

@@ -1,9 +1,11 @@
 """The asyncio client with a real cluster."""
 
 import asyncio
+import codecs
 import os
 import time
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
 from clusters import TIMEOUT, Cluster, eventually, raises, read
@@ -203,6 +205,9 @@ async def test_tls_and_tokens() -> None:
         for wrong_tls in (False, True, skerry.Tls(ca=ca, server_name="other")):
             with raises("PLACEMENT_UNAVAILABLE"):
                 await open_client(wrong_tls, token["token"], timeout=0.5).__aenter__()
+        # Some editors save files with a byte order mark, and with a carriage return.
+        saved_ca = codecs.BOM_UTF8 + await asyncio.to_thread(Path(ca).read_bytes)
+        await (await open_client(skerry.Tls(ca=saved_ca), f"\ufeff{token['token']} \r\n").__aenter__()).close()
         async with open_client(skerry.Tls(ca=ca), token["token"]) as kv:
             await kv.put("open", 1)
             with raises("PERMISSION_DENIED"):

@@ -104,7 +104,7 @@ def test_wrong_settings_are_rejected_before_connecting() -> None:
         with raises("INVALID_ARGUMENT", match="host:port"):
             skerry.AsyncClient(placement)
     settings: list[dict[str, Any]] = [
-        {"token": "secret\n"},
+        {"token": "two\nlines"},
         {"tls": "ca.pem"},
         {"tls": skerry.Tls(ca="missing.pem")},
         {"tls": skerry.Tls(ca=b"text")},

@@ -294,3 +294,25 @@ async def test_a_lock_is_released_after_the_tasks_of_the_client_were_cancelled(f
         task.cancel()
     assert await lock.wait_lost()
     await asyncio.gather(lock.release(), expect_release(fake, 5))
+
+
+async def test_a_delivery_without_a_receipt_belongs_to_its_stream(fake: FakeCluster) -> None:
+    messages: list[skerry.Message] = []
+
+    async def handle(message: skerry.Message) -> None:
+        messages.append(message)
+        if len(messages) > 1:
+            await asyncio.Event().wait()
+
+    consuming = asyncio.create_task(fake.client.queue("q").consume(handle, visibility_timeout=3600))
+    call = await fake.next_call()
+    await call.receive()
+    call.send(pb.ConsumeResponse(delivery=pb.Delivery(delivery_id=1)))
+    assert await call.receive() == pb.ConsumeRequest(ack=1)
+    call.send(pb.ConsumeResponse(delivery=pb.Delivery(delivery_id=2)))
+    await eventually(lambda: len(messages) == 2)
+    call.send(grpc.StatusCode.UNAVAILABLE)
+    await eventually(lambda: messages[1].expired)
+    await fake.client.close()
+    with raises("CLIENT_CLOSED"):
+        await consuming

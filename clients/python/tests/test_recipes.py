@@ -1,6 +1,7 @@
 """Queues, leases and the holders of locks of the asyncio client with a real cluster."""
 
 import asyncio
+import concurrent.futures
 from typing import Any
 
 import pytest
@@ -132,3 +133,62 @@ async def test_the_holder_of_a_lock_is_observed(kv: skerry.AsyncClient) -> None:
         assert await holders.next() == free
     with raises("INVALID_ARGUMENT", "CODEC"):
         kv.lock("leader", value=b"bytes")
+
+
+async def test_work_that_a_handler_returns_decides_its_outcome(kv: skerry.AsyncClient) -> None:
+    queue, stop, errors = kv.queue("returning"), asyncio.Event(), []
+    await queue.enqueue("job")
+
+    async def fail() -> None:
+        raise ValueError("task")
+
+    async def handle(message: skerry.Message) -> object:
+        errors.append(message.last_error)
+        if message.attempt == 1:
+            return asyncio.create_task(fail())
+        if message.attempt == 2:
+            future: concurrent.futures.Future[None] = concurrent.futures.Future()
+            future.set_exception(ValueError("future"))
+            return future
+        return (errors.pop() for _ in "a")
+
+    with raises("INVALID_ARGUMENT", "WRONG_TYPE", match="generator"):
+        await queue.consume(handle, stop=stop, backoff=[0])
+    assert errors == [None, "ValueError: task", "ValueError: future"]
+    assert (await take(queue)).attempt == 4
+
+
+async def test_a_handler_outlives_the_store_of_its_consumer(cluster: Cluster, kv: skerry.AsyncClient) -> None:
+    queue, stop, attempts = kv.queue("outliving"), asyncio.Event(), []
+    await queue.enqueue("job")
+
+    async def handle(message: skerry.Message) -> None:
+        attempts.append(message.attempt)
+        store = cluster.find_gateway(kv)
+        await cluster.act("kill", store)
+        await cluster.act("start", store)
+        stop.set()
+
+    await queue.consume(handle, stop=stop, visibility_timeout=600)
+    assert (attempts, await queue.count()) == ([1], 0)
+
+
+async def test_several_messages_are_enqueued_atomically(kv: skerry.AsyncClient) -> None:
+    queue = kv.queue("several")
+    ids = await queue.enqueue_many(range(3))
+    assert (len(ids), await queue.enqueue_many([])) == (3, [])
+    for is_applied in True, False:
+        write = kv.atomic().check("several", None).put("several", 1).enqueue(queue, 3).enqueue("several", 4)
+        assert (await write.commit()).applied == is_applied
+    for values in "text", [5, None]:
+        with raises("INVALID_ARGUMENT"):
+            await queue.enqueue_many(values)
+    assert (await queue.count(), (await take(queue)).id) == (5, ids[0])
+
+
+async def test_a_commit_has_the_revision_of_its_writes(kv: skerry.AsyncClient) -> None:
+    updated = await kv.update_with_revision("revised/update", lambda _: 1)
+    committed = await kv.transaction_with_revision(lambda tx: tx.put("revised/put", 1))
+    revisions = [entry and entry.revision for entry in await kv.get_many(["revised/update", "revised/put"])]
+    assert [updated, committed] == [(1, revisions[0]), (None, revisions[1])]
+    assert await kv.transaction_with_revision(lambda _: "read") == ("read", 0)

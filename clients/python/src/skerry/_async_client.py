@@ -253,6 +253,14 @@ class AsyncClient:
         check_function(body, "body")
         return await run_transaction(Run(self._gateway, timeout, read_only, []), body)
 
+    async def transaction_with_revision(
+        self, body: Callable[[AsyncTransaction], Any], *, timeout: Duration | None = None
+    ) -> tuple[Any, int]:
+        """Like transaction(), and also returns the revision of the writes, or 0 if there were none."""
+        check_function(body, "body")
+        run = Run(self._gateway, timeout, False, [])
+        return await run_transaction(run, body), run.revision
+
     async def update(
         self,
         key: Key,
@@ -269,12 +277,29 @@ class AsyncClient:
         skerry.DELETE. It may be async, and is called again after a conflict. A counter stays a counter.
         Without `ttl`, `keep_expiry` or `lease`, the entry no longer expires.
         """
+        updating = self.update_with_revision(
+            key, change, ttl=ttl, keep_expiry=keep_expiry, lease=lease, timeout=timeout
+        )
+        return (await updating)[0]
+
+    async def update_with_revision(
+        self,
+        key: Key,
+        change: Callable[[Any], Any],
+        *,
+        ttl: Duration | None = None,
+        keep_expiry: bool = False,
+        lease: BaseLease | None = None,
+        timeout: Duration | None = None,
+    ) -> tuple[Any, int]:
+        """Like update(), and also returns the revision of the write."""
 
         async def body(tx: AsyncTransaction) -> Any:
             value = change(tx._get_old_value())
             return tx._replace(key, await value if inspect.isawaitable(value) else value, ttl, keep_expiry, lease)
 
-        return await run_transaction(self._begin_update(key, change, timeout), body)
+        run = self._begin_update(key, change, timeout)
+        return await run_transaction(run, body), run.revision
 
     def _begin_update(self, key: Key, change: object, timeout: Duration | None) -> Run:
         check_function(change, "change")

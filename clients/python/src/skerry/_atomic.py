@@ -12,7 +12,14 @@ from skerry._keys import Key, decode_key, encode_key
 from skerry._lease import BaseLease, LeasedPut, to_expiry_ms, write_leased
 from skerry._limits import ATOMIC_TIMEOUT_MAX, MESSAGE_BYTES_MAX
 from skerry._nested_writes import check_write
-from skerry._proto.gateway_pb2 import WriteRequest, WriteResponse
+from skerry._proto.gateway_pb2 import (
+    NewMessage,
+    WriteAndEnqueueRequest,
+    WriteAndEnqueueResponse,
+    WriteRequest,
+    WriteResponse,
+)
+from skerry._queue import BaseQueue, to_message
 from skerry._runtime import now
 from skerry._values import encode_counter, encode_value
 
@@ -51,6 +58,7 @@ class AtomicBuilder:
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
         self._request = WriteRequest(keyspace=gateway.cluster.keyspace)
+        self._messages: list[NewMessage] = []
         self._leases: dict[bytes, LeasedPut] = {}
 
     def check(self: Builder, key: Key, revision: int | None) -> Builder:
@@ -89,6 +97,11 @@ class AtomicBuilder:
         self._request.mutations.add(key=encode_key(key), touch=True, ttl_ms=to_ttl_ms(ttl))
         return self
 
+    def enqueue(self: Builder, queue: BaseQueue | Key, value: object, *, delay: Duration = 0) -> Builder:
+        """Adds a message to a queue, or to the queue with this name. A write can have up to 1,000."""
+        self._messages.append(to_message(self._gateway, queue, value, delay))
+        return self
+
     def __bool__(self) -> bool:
         raise invalid_argument("atomic", "NOT_COMMITTED", "an atomic write has no outcome until you call commit()")
 
@@ -96,14 +109,15 @@ class AtomicBuilder:
         deadline = now() + min(self._gateway.to_timeout(timeout), ATOMIC_TIMEOUT_MAX)
         request = WriteRequest(idempotency_key=str(uuid.uuid4()))
         request.MergeFrom(self._request)
-        if request.ByteSize() > MESSAGE_BYTES_MAX:
+        messages = list(self._messages)
+        if request.ByteSize() + sum(one.ByteSize() for one in messages) > MESSAGE_BYTES_MAX:
             message = f"an atomic write can have at most {MESSAGE_BYTES_MAX} bytes: divide it into several"
             raise invalid_argument("mutations", "BATCH_TOO_LARGE", message)
         check_write(self._gateway.cluster, (one.key for one in request.mutations))
         response = await write_leased(
             self._leases,
             deadline,
-            lambda: self._gateway.call("Write", request, WriteResponse, deadline - now(), is_write=True),
+            lambda: self._send(request, messages, deadline - now()),
             lambda written: written.revision if written.applied else 0,
         )
         results = zip(request.mutations, response.results, strict=False)
@@ -114,6 +128,14 @@ class AtomicBuilder:
             tuple(decode_key(request.checks[at].key) for at in response.failed_checks),
             tuple(decode_key(request.holding[at].name) for at in response.lost_locks),
         )
+
+    async def _send(self, write: WriteRequest, messages: list[NewMessage], timeout: float) -> WriteResponse:
+        # Every store has the older call.
+        if not messages:
+            return await self._gateway.call("Write", write, WriteResponse, timeout, is_write=True)
+        request = WriteAndEnqueueRequest(write=write, messages=messages)
+        response = await self._gateway.call("WriteAndEnqueue", request, WriteAndEnqueueResponse, timeout, is_write=True)
+        return response.write
 
 
 class AsyncAtomic(AtomicBuilder):

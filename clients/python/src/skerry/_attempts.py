@@ -141,6 +141,8 @@ class Run:
         self.deadline = now() + min(gateway.to_timeout(timeout), limits.ATOMIC_TIMEOUT_MAX)
         self.is_read_only = is_read_only
         self.stream: _Stream | None = None
+        self.revision = 0
+        """The revision of the commit, or 0 if it has written nothing."""
         self._keys = keys
         self._failover = Failover(gateway, is_refusable=True)
         self._id = ""
@@ -215,7 +217,7 @@ class Run:
             is_final = (await attempt.exchange(pb.TransactionRequest(rollback=True))).rolled_back
         else:
             revision = await write_leased(attempt.leases, self.deadline, lambda: self._commit(attempt), _or_zero)
-            is_final = revision is not None
+            is_final, self.revision = revision is not None, revision or 0
         if is_final:
             self.stream, tasks = None, self.gateway.cluster.tasks
             ending = tasks.spawn(attempt.stream.finish(now() + limits.LOCK_RELEASE_TIMEOUT))

@@ -278,6 +278,14 @@ class Client:
         check_function(body, "body")
         return run_transaction(Run(self._client._gateway, timeout, read_only, []), body)
 
+    def transaction_with_revision(
+        self, body: Callable[[Transaction], T], *, timeout: Duration | None = None
+    ) -> tuple[T, int]:
+        """Like transaction(), and also returns the revision of the writes, or 0 if there were none."""
+        check_function(body, "body")
+        run = Run(self._client._gateway, timeout, False, [])
+        return run_transaction(run, body), run.revision
+
     def update(
         self,
         key: Key,
@@ -289,11 +297,25 @@ class Client:
         timeout: Duration | None = None,
     ) -> Any:
         """Replaces a value, or None, with what `change` returns for it, and returns the new value."""
+        return self.update_with_revision(key, change, ttl=ttl, keep_expiry=keep_expiry, lease=lease, timeout=timeout)[0]
+
+    def update_with_revision(
+        self,
+        key: Key,
+        change: Callable[[Any], Any],
+        *,
+        ttl: Duration | None = None,
+        keep_expiry: bool = False,
+        lease: BaseLease | None = None,
+        timeout: Duration | None = None,
+    ) -> tuple[Any, int]:
+        """Like update(), and also returns the revision of the write."""
 
         def body(tx: Transaction) -> Any:
             return tx._replace(key, reject_coroutine(change(tx._get_old_value()), "change"), ttl, keep_expiry, lease)
 
-        return run_transaction(self._client._begin_update(key, change, timeout), body)
+        run = self._client._begin_update(key, change, timeout)
+        return run_transaction(run, body), run.revision
 
     def queue(self, name: Key) -> Queue:
         """Returns a queue. Queues have their own namespace, in which "a" and ("a",) are the same name."""

@@ -1,6 +1,7 @@
 """The transactions, queues and leases of the blocking client. Functions run in their caller's thread."""
 
 import asyncio
+import concurrent.futures
 import inspect
 import queue
 import threading
@@ -12,13 +13,13 @@ from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_range
 from skerry._attempts import Run
 from skerry._background import background
-from skerry._consumer import Consumer, Delivery, Message, describe_failure
+from skerry._consumer import EXPIRED_UNSTARTED, Consumer, Delivery, Message, describe_failure, reject_generator
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, encode_key
 from skerry._lease import AsyncLease, BaseLease
 from skerry._proto.gateway_pb2 import StartConsumer
-from skerry._queue import BaseQueue, DeadLetters
+from skerry._queue import BaseQueue, DeadLetters, to_values
 from skerry._reads import encode_keys
 from skerry._runtime import now, shared_result
 from skerry._transaction import BaseTransaction
@@ -124,12 +125,16 @@ class _Inbox:
 
 def _handle(handler: Callable[[Message], object], message: Message) -> str | None:
     if message.expired:
-        return "the delivery expired before its handler began"
+        return EXPIRED_UNSTARTED
     try:
         result = handler(message)
+        while isinstance(result, concurrent.futures.Future):
+            result = result.result()
     except Exception as error:
         return describe_failure(message, error)
-    reject_coroutine(result, "handler")
+    reject_generator(reject_coroutine(result, "handler"))
+    if inspect.isawaitable(result):
+        raise invalid_argument("handler", "WRONG_TYPE", "handler returned an awaitable, which needs an AsyncClient")
     return None
 
 
@@ -147,7 +152,13 @@ class Queue(BaseQueue):
 
     def enqueue(self, value: object, *, delay: Duration = 0, timeout: Duration | None = None) -> str:
         """Adds a message of up to 1 MiB, and returns its id. The retries of one call add it at most once."""
-        return background.run(self._enqueue(value, delay, timeout))
+        return background.run(self._enqueue([value], delay, timeout))[0]
+
+    def enqueue_many(
+        self, values: Iterable[object], *, delay: Duration = 0, timeout: Duration | None = None
+    ) -> list[str]:
+        """Adds up to 1,000 messages atomically and in their order, and returns their ids."""
+        return background.run(self._enqueue(to_values(values), delay, timeout))
 
     def count(self, *, timeout: Duration | None = None) -> int:
         """Returns the number of messages, including those that are delayed or being handled."""

@@ -1,19 +1,24 @@
-"""The stream of a queue's consumer. The store claims, renews and retries the messages."""
+"""The stream of a queue's consumer. The store claims the messages, and applies the retry policy."""
 
 import asyncio
+import inspect
 import math
 from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 from skerry import _limits as limits
+from skerry._claims import Claim, ClaimKeeper
 from skerry._duplex import Duplex
-from skerry._errors import SkerryError
+from skerry._errors import SkerryError, invalid_argument
 from skerry._gateway import Failover, Gateway
 from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import logger, now, wait_until
 from skerry._store import Store
 from skerry._values import Entry, Raw
+
+EXPIRED_UNSTARTED = "the delivery expired before its handler began"
 
 
 class Message:
@@ -48,14 +53,25 @@ class Message:
 class Delivery:
     def __init__(self, delivery: pb.Delivery, outbox: asyncio.Queue[pb.ConsumeRequest]) -> None:
         self.id = delivery.delivery_id
+        self.receipt = delivery.receipt
         self.message = Message(delivery)
         self.outbox = outbox
+        self.arrived_at = now()
+        self.claim: Claim | None = None
         self.handler: asyncio.Task[None] | None = None
 
     def expire(self) -> None:
         if not self.message.expired and self.handler is not None:
             self.handler.cancel()
         self.message.expired = True
+
+
+def reject_generator(result: object) -> None:
+    """Nothing would run the generator, so its message would seem to have been handled."""
+    frame = result.gi_frame if inspect.isgenerator(result) else result.ag_frame if inspect.isasyncgen(result) else None
+    if frame is not None:
+        message = "handler returned a generator, whose code has not run: do the work before returning"
+        raise invalid_argument("handler", "WRONG_TYPE", message)
 
 
 def describe_failure(message: Message, error: BaseException) -> str:
@@ -71,27 +87,37 @@ def describe_failure(message: Message, error: BaseException) -> str:
 
 
 class Consumer:
-    """Passes each delivery to `dispatch`, and must be told its outcome. It continues at another store."""
+    """Passes each delivery to `dispatch`, and must be told its outcome. It continues at another store.
+
+    It accepts each delivery first, and then renews and settles it by its receipt. A store of release 0.4.0
+    sends no receipts, and does that itself for the deliveries of its own stream.
+    """
 
     def __init__(self, gateway: Gateway, start: pb.StartConsumer, dispatch: Callable[[Delivery], None]) -> None:
         self._gateway = gateway
         self._start = start
         self._dispatch = dispatch
         self._failover = Failover(gateway)
-        # Those of failed streams stay here until their handlers have returned.
+        self._keeper = ClaimKeeper(gateway, start)
+        # The deliveries of the current stream that wait for the response to their acceptance.
+        self._offers: dict[int, Delivery] = {}
+        # The deliveries whose handlers have not returned, also those of failed streams.
         self._unsettled: set[Delivery] = set()
-        self._settled = asyncio.Event()
+        # The receipts that were accepted, until their outcomes are recorded, and the releases in progress.
+        self._unfinished: set[bytes] = set()
+        self._releases = 0
+        self._progress = asyncio.Event()
         self._outbox: asyncio.Queue[pb.ConsumeRequest] = asyncio.Queue()
         self._is_stopping = self._is_aborted = False
         self.task = gateway.cluster.tasks.spawn(self._run())
+        self.task.add_done_callback(lambda _: self._keeper.close())
 
     async def _run(self) -> None:
         while True:
             # A message that is claimed for a busy consumer would only wait.
-            while len(self._unsettled) >= self._start.concurrency:
-                self._settled.clear()
-                await self._settled.wait()
+            await self._wait_until(lambda: len(self._unsettled) < self._start.concurrency)
             if self._is_stopping:
+                await self._wait_until(lambda: not self._unfinished and not self._releases)
                 return
             try:
                 await self._consume_at(await self._failover.find_store(math.inf))
@@ -99,11 +125,16 @@ class Consumer:
                 if not await self._failover.recover(error, math.inf):
                     raise
 
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+        while not condition():
+            self._progress.clear()
+            await self._progress.wait()
+
     async def _consume_at(self, store: Store) -> None:
         if self._is_stopping:
             return
         outbox = self._outbox = asyncio.Queue()
-        outbox.put_nowait(pb.ConsumeRequest(start=self._start))
+        outbox.put_nowait(pb.ConsumeRequest(start=self._start, unfinished=self._unfinished))
         interval = self._start.visibility_timeout_ms / 1000 / limits.CONFIRMATIONS_PER_VISIBILITY_TIMEOUT
         with closing(Duplex(self._gateway, store, "Consume", pb.ConsumeResponse, on_response=self._receive)) as stream:
             writer = self._gateway.cluster.tasks.spawn(self._write(stream, outbox))
@@ -117,7 +148,12 @@ class Consumer:
             finally:
                 writer.cancel()
                 for delivery in self._unsettled:
-                    delivery.expire()
+                    if delivery.claim is None:
+                        delivery.expire()
+                while self._offers:
+                    self._releases += 1
+                    release = pb.Settlement(receipt=self._offers.popitem()[1].receipt, release=True)
+                    self._keeper.settle(release, None, self._count_release)
 
     async def _write(self, stream: Duplex[pb.ConsumeResponse], outbox: asyncio.Queue[pb.ConsumeRequest]) -> None:
         while True:
@@ -127,11 +163,17 @@ class Consumer:
         self._failover.succeeded()
         if response.HasField("delivery"):
             delivery = Delivery(response.delivery, self._outbox)
-            self._unsettled.add(delivery)
-            if self._is_aborted:
-                self.settle(delivery, "the consumer was interrupted")
+            if delivery.receipt:
+                self._offers[delivery.id] = delivery
+                self._outbox.put_nowait(pb.ConsumeRequest(accept=delivery.id))
             else:
-                self._dispatch(delivery)
+                self._begin(delivery)
+        elif response.HasField("accepted") and response.accepted.delivery_id in self._offers:
+            delivery = self._offers.pop(response.accepted.delivery_id)
+            delivery.claim = Claim(response.accepted.claim, delivery.arrived_at, delivery.expire)
+            self._keeper.add(delivery.claim)
+            self._unfinished.add(delivery.receipt)
+            self._begin(delivery)
         elif response.HasField("expired"):
             for delivery in self._unsettled:
                 if delivery.id == response.expired and delivery.outbox is self._outbox:
@@ -139,20 +181,41 @@ class Consumer:
         elif response.HasField("warning"):
             logger.warning("a consumer has failed and will retry: %s", response.warning)
 
+    def _begin(self, delivery: Delivery) -> None:
+        self._unsettled.add(delivery)
+        if self._is_aborted:
+            self.settle(delivery, "the consumer was interrupted")
+        elif delivery.message.expired:
+            self.settle(delivery, EXPIRED_UNSTARTED)
+        else:
+            self._dispatch(delivery)
+
     def settle(self, delivery: Delivery, failure: str | None) -> None:
-        if delivery in self._unsettled:
-            self._unsettled.remove(delivery)
-            self._settled.set()
-            if failure is None:
-                delivery.outbox.put_nowait(pb.ConsumeRequest(ack=delivery.id))
-            else:
-                fail = pb.FailDelivery(delivery_id=delivery.id, error=failure)
-                delivery.outbox.put_nowait(pb.ConsumeRequest(fail=fail))
+        if delivery not in self._unsettled:
+            return
+        self._unsettled.remove(delivery)
+        self._progress.set()
+        if delivery.claim is not None:
+            outcome = pb.Settlement(ack=True) if failure is None else pb.Settlement(fail=failure)
+            self._keeper.settle(outcome, delivery.claim, partial(self._finish, delivery.receipt))
+        elif failure is None:
+            delivery.outbox.put_nowait(pb.ConsumeRequest(ack=delivery.id))
+        else:
+            delivery.outbox.put_nowait(pb.ConsumeRequest(fail=pb.FailDelivery(delivery_id=delivery.id, error=failure)))
+
+    def _finish(self, receipt: bytes) -> None:
+        self._unfinished.discard(receipt)
+        self._outbox.put_nowait(pb.ConsumeRequest(confirm=True, finished=[receipt]))
+        self._progress.set()
+
+    def _count_release(self) -> None:
+        self._releases -= 1
+        self._progress.set()
 
     def stop(self) -> None:
-        """Stops claiming messages. The task ends once the store has recorded all outcomes."""
+        """Stops claiming messages. The task ends once all outcomes are recorded."""
         if not self._is_stopping:
-            self._is_stopping = True
+            self._is_stopping = self._keeper.is_stopping = True
             self._outbox.put_nowait(pb.ConsumeRequest(stop=True))
 
     async def abort(self) -> None:

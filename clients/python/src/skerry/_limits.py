@@ -132,6 +132,10 @@ RESOLVE_ATTEMPT_MAX = 7.0
 VISIBILITY_TIMEOUT_DEFAULT = 30.0
 MAX_ATTEMPTS_DEFAULT = 10
 CONFIRMATIONS_PER_VISIBILITY_TIMEOUT = 4
+# The claims that one call renews or settles. A store should finish them in one attempt.
+CLAIM_BATCH_MAX = 256
+# How long a consumer that is stopping tries to record an outcome. One store gets half of it.
+SETTLE_TIMEOUT = 10.0
 # One store may take one interval between renewals of a lease, or the minimum, before the next is tried.
 RENEWALS_PER_TTL = 4
 LEASE_ATTEMPT_MIN = 0.5

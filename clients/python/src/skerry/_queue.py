@@ -1,17 +1,18 @@
 """Durable queues with at-least-once delivery."""
 
 import asyncio
+import concurrent.futures
 import inspect
 import math
 import uuid
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_delay_ms, to_seconds, to_whole_number
-from skerry._consumer import Consumer, Delivery, Message, describe_failure
-from skerry._errors import invalid_argument
+from skerry._consumer import Consumer, Delivery, Message, describe_failure, reject_generator
+from skerry._errors import SkerryError, invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, encode_key
 from skerry._proto import gateway_pb2 as pb
@@ -30,14 +31,19 @@ class BaseQueue:
     def _name_dead_letters(self) -> Key:
         return (*self.name, "dead") if isinstance(self.name, tuple) else (self.name, "dead")
 
-    async def _enqueue(self, value: object, delay: Duration, timeout: Duration | None) -> str:
+    async def _enqueue(self, values: list[object], delay: Duration, timeout: Duration | None) -> list[str]:
         request = pb.EnqueueRequest(
             keyspace=self._gateway.cluster.keyspace,
-            messages=[to_message(self._gateway, self, value, delay)],
+            messages=[to_message(self._gateway, self, value, delay) for value in values],
             idempotency_key=str(uuid.uuid4()),
         )
         seconds = min(self._gateway.to_timeout(timeout), limits.ATOMIC_TIMEOUT_MAX)
-        return (await self._gateway.call("Enqueue", request, pb.EnqueueResponse, seconds, is_write=True)).ids[0]
+        if request.ByteSize() > limits.MESSAGE_BYTES_MAX:
+            message = f"the messages of one call can have at most {limits.MESSAGE_BYTES_MAX} bytes: enqueue fewer"
+            raise invalid_argument("values", "BATCH_TOO_LARGE", message)
+        if not request.messages:
+            return []
+        return list((await self._gateway.call("Enqueue", request, pb.EnqueueResponse, seconds, is_write=True)).ids)
 
     async def _count(self, timeout: Duration | None) -> int:
         request = pb.CountMessagesRequest(keyspace=self._gateway.cluster.keyspace, queue=self._encoded_name)
@@ -73,6 +79,7 @@ class BaseQueue:
             backoff_ms=[to_delay_ms(delay, "backoff") for delay in backoff or ()],
             discard_dead_letters=dead_letters is False,
             heartbeat_ms=limits.HEARTBEAT_MS,
+            will_accept=True,
         )
         if dead_letters is not None and dead_letters is not False:
             start.dead_letter_queue = _encode_name(self._gateway, dead_letters, "dead_letters")
@@ -90,10 +97,23 @@ def _encode_name(gateway: Gateway, queue: BaseQueue | Key, field: str) -> bytes:
     return queue._encoded_name
 
 
+def to_values(values: Iterable[object]) -> list[object]:
+    if isinstance(values, (str, bytes, bytearray, Mapping)) or not isinstance(values, Iterable):
+        raise invalid_argument("values", "WRONG_TYPE", "values must be a list of messages: for one, call enqueue()")
+    return list(values)
+
+
 def to_message(gateway: Gateway, queue: BaseQueue | Key, value: object, delay: Duration) -> pb.NewMessage:
     data, tag = encode_value(value)
     name = _encode_name(gateway, queue, "queue")
     return pb.NewMessage(queue=name, value=data, tag=tag, delay_ms=to_delay_ms(delay, "delay"))
+
+
+async def _resolve(result: object) -> object:
+    """Waits for work that a handler has returned instead of finishing it."""
+    while inspect.isawaitable(result) or isinstance(result, concurrent.futures.Future):
+        result = await (result if inspect.isawaitable(result) else asyncio.wrap_future(result))
+    return result
 
 
 class AsyncQueue(BaseQueue):
@@ -106,7 +126,13 @@ class AsyncQueue(BaseQueue):
 
     async def enqueue(self, value: object, *, delay: Duration = 0, timeout: Duration | None = None) -> str:
         """Adds a message of up to 1 MiB, and returns its id. The retries of one call add it at most once."""
-        return await self._enqueue(value, delay, timeout)
+        return (await self._enqueue([value], delay, timeout))[0]
+
+    async def enqueue_many(
+        self, values: Iterable[object], *, delay: Duration = 0, timeout: Duration | None = None
+    ) -> list[str]:
+        """Adds up to 1,000 messages atomically and in their order, and returns their ids."""
+        return await self._enqueue(to_values(values), delay, timeout)
 
     async def count(self, *, timeout: Duration | None = None) -> int:
         """Returns the number of messages, including those that are delayed or being handled."""
@@ -126,6 +152,8 @@ class AsyncQueue(BaseQueue):
     ) -> None:
         """Calls `handler` for each message, in a task of its own. If it returns, the message is deleted.
 
+        A coroutine or future that it returns is awaited first. A generator ends the call with an error.
+
         If it raises, the message is delivered again after the next delay of `backoff`, whose last one
         repeats. After `max_attempts`, the message moves to `dead_letters`, or with False is deleted.
 
@@ -144,11 +172,17 @@ class AsyncQueue(BaseQueue):
             return
         # The handlers of a failed stream count until they have returned.
         slots = asyncio.Semaphore(concurrency)
+        misuses: list[SkerryError] = []
 
         async def handle(message: Message) -> None:
             async with slots:
-                if inspect.isawaitable(result := handler(message)):
-                    await result
+                result = await _resolve(handler(message))
+            try:
+                reject_generator(result)
+            except SkerryError as error:
+                misuses.append(error)
+                consumer.stop()
+                raise
 
         def finish(delivery: Delivery, task: asyncio.Task[None]) -> None:
             # The stop must precede the outcome, or the store would claim another message.
@@ -171,6 +205,8 @@ class AsyncQueue(BaseQueue):
             consumer.stop()
             await wait_until(math.inf, consumer.task)
             shared_result(consumer.task)
+            if misuses:
+                raise misuses[0]
         finally:
             stopping.cancel()
             await consumer.abort()

@@ -1,5 +1,6 @@
 """Opens gRPC channels with the client's TLS settings and token."""
 
+import codecs
 import os
 import re
 from collections.abc import Sequence
@@ -50,10 +51,13 @@ _OPTIONS: dict[str, int | str] = {
 
 class Transport:
     def __init__(self, tls: Tls | bool, token: str | None) -> None:
+        if isinstance(token, str):
+            # A token that was saved in a file often has a line break or a byte order mark.
+            token = token.removeprefix("\ufeff").strip()
         if token is not None and not (
             isinstance(token, str) and re.fullmatch(f"[!-~]{{1,{limits.TOKEN_BYTES_MAX}}}", token)
         ):
-            message = "token must be a single word without a line break, as printed by skerry token create"
+            message = "token must be a single word, as printed by skerry token create"
             raise invalid_argument("token", "MALFORMED", message)
         self.metadata: tuple[tuple[str, str], ...] = () if token is None else (("authorization", f"Bearer {token}"),)
         if not isinstance(tls, (Tls, bool)):
@@ -100,7 +104,7 @@ def _read_pem(source: Pem | None, name: str) -> bytes | None:
     if label not in content or b"ENCRYPTED PRIVATE KEY-----" in content:
         expected = "an unencrypted private key" if name == "key" else "a certificate"
         raise invalid_argument("tls", "MALFORMED", f"tls.{name} must be {expected} in the PEM format")
-    return content
+    return content.removeprefix(codecs.BOM_UTF8)
 
 
 def _is_address(text: str) -> bool:
