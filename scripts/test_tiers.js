@@ -22,6 +22,7 @@ export const nightlyParts = {
       'compat/migration.',
       'compat/mirror.',
       'compat/older_clients.',
+      'compat/consumers.',
       'compat/older_upgrades.',
       'compat/placement_recovery.',
       'compat/rollback.',

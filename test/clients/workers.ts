@@ -108,8 +108,12 @@ export interface ClientWorker {
 }
 
 /** Starts the Go and Python workers of the package at `root`, and one with the current JavaScript client. */
-export async function startWorkers(cluster: LocalCluster, root: string): Promise<ClientWorker[]> {
-  const goWorker = join(cluster.dataDir, 'worker');
+export async function startWorkers(
+  cluster: LocalCluster,
+  root: string,
+  buildDirectory: string = cluster.dataDir,
+): Promise<ClientWorker[]> {
+  const goWorker = join(buildDirectory, 'worker');
   await runGo(['build', '-o', goWorker, './internal/worker'], join(root, 'clients/go'));
   const pythonPath = `PYTHONPATH=${join(root, 'clients/python/src')}`;
   const args = [cluster.placement, 'default'];

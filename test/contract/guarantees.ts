@@ -10,6 +10,7 @@ import { checkClosing, checkFrozenHolder, playFrozenHolder } from './scenarios/l
 import { checkOtherCluster } from './scenarios/other_cluster.js';
 import { checkOverload } from './scenarios/overload.js';
 import { checkFrozenClient, checkRecipes } from './scenarios/recipes.js';
+import { checkRollingRestart } from './scenarios/rolling_restart.js';
 import { checkStoreFault } from './scenarios/store_faults.js';
 import type { Stage } from './stage.js';
 
@@ -94,6 +95,15 @@ export const guarantees: readonly Guarantee[] = [
     exceptions: withoutRecipes,
     check: checkOverload,
     checkEmbedded: checkOverload,
+  },
+  {
+    text: 'A rolling restart with resets and GOAWAYs cancels no handler, repeats no message and loses no lock or lease.',
+    exceptions: {
+      ...withoutRecipes,
+      Embedded: noNetwork,
+      Gateway: 'The caller must itself continue at another store, with its receipts, tokens and revisions.',
+    },
+    check: checkRollingRestart,
   },
   {
     text: 'Keys, values, writes and watches work at their limits. Above them, the error is typed and nothing is applied.',

@@ -30,6 +30,11 @@ export class Link {
     }
   }
 
+  /** Resets the connections of one source. */
+  reset(resetSource: number): void {
+    for (const [socket, { source }] of this.#routes) if (source === resetSource) socket.resetAndDestroy();
+  }
+
   close(): void {
     this.route(() => null);
     this.#server.close();

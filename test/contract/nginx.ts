@@ -17,9 +17,12 @@ const program = [join(packageRoot, '.build/tools/bin'), ...(process.env['PATH'] 
 export const skipWithoutNginx: string | false =
   program === undefined && 'there is no nginx with its stream module: run .ci/install_tools .build/tools';
 
-/** In the mode `http2`, the proxy terminates TLS and answers the pings of both sides itself. */
+/**
+ * In the mode `http2`, the proxy terminates TLS and answers the pings of both sides itself. In the mode
+ * `goaway`, it also retires each connection after a few calls.
+ */
 export interface ProxiedPort {
-  readonly mode: 'tcp' | 'http2';
+  readonly mode: 'tcp' | 'http2' | 'goaway';
   readonly listen: number;
   readonly target: number;
 }
@@ -38,7 +41,7 @@ export async function startNginx(
   const toServer = ({ mode, listen, target }: ProxiedPort): string =>
     mode === 'tcp'
       ? `server { listen 127.0.0.1:${listen}; proxy_pass 127.0.0.1:${target}; }`
-      : `server { listen 127.0.0.1:${listen} http2 ${tls ? 'ssl' : ''};
+      : `server { listen 127.0.0.1:${listen} http2 ${tls ? 'ssl' : ''}; ${mode === 'goaway' ? 'keepalive_requests 8;' : ''}
            location / { grpc_pass ${tls ? 'grpcs' : 'grpc'}://127.0.0.1:${target}; } }`;
   const servers = (mode: ProxiedPort['mode']): string =>
     ports
@@ -60,7 +63,7 @@ export async function startNginx(
      error_log ${directory}/nginx.log; events {}
      stream { ${servers('tcp')} }
      http { access_log off; client_max_body_size 0; grpc_read_timeout 1h; grpc_send_timeout 1h; client_body_timeout 1h;
-       ${temporaryPaths.join(' ')} ${certificates ?? ''} ${servers('http2')} }`,
+       ${temporaryPaths.join(' ')} ${certificates ?? ''} ${servers('http2')} ${servers('goaway')} }`,
   );
   const child = spawn(program ?? 'nginx', ['-p', directory, '-c', configuration], {
     stdio: ['ignore', 'ignore', 'inherit'],

@@ -78,10 +78,11 @@ export class Stage {
     const ports: StorePort[] = [];
     for (const store of [1, 2, 3]) {
       for (const model of models) {
-        const [direct = 0, tcp = 0, http2 = 0] = await freePorts(3);
+        const [direct = 0, tcp = 0, http2 = 0, goaway = 0] = await freePorts(4);
         const link = await Link.listen();
         link.route(() => ({ port: direct }));
-        ports.push({ store, model, link, ports: { direct, tcp, http2: model === 'native' ? http2 : tcp } });
+        const http = model === 'native' ? { http2, goaway } : { http2: tcp, goaway: tcp };
+        ports.push({ store, model, link, ports: { direct, tcp, ...http } });
       }
     }
     const cluster = await startLocalCluster({
@@ -104,10 +105,10 @@ export class Stage {
     await cluster.addStore();
     await cluster.withAdmin((admin) => admin.createKeyspace('default', { splitKeys: [], wait: true }));
     await stage.skerry('keyspace history set default --retain 1h');
-    const proxied = ports.flatMap(({ model, ports: { direct: target, tcp, http2 } }): ProxiedPort[] => [
-      { mode: 'tcp', listen: tcp, target },
-      ...(model === 'native' ? [{ mode: 'http2', listen: http2, target } as const] : []),
-    ]);
+    const proxied = ports.flatMap(({ model, ports }): ProxiedPort[] => {
+      const modes = model === 'native' ? (['tcp', 'http2', 'goaway'] as const) : (['tcp'] as const);
+      return modes.map((mode) => ({ mode, listen: ports[mode], target: ports.direct }));
+    });
     const { tls } = stage;
     const server = certificatePaths(cluster.certificates, 'store');
     stopNginx = await startNginx(cluster.dataDir, proxied, tls && { server, client: tls });
@@ -146,6 +147,11 @@ export class Stage {
     }
   }
 
+  /** Resets all connections from clients to stores. */
+  resetClients(): void {
+    for (const { link } of this.#ports) link.reset(0);
+  }
+
   /** The JavaScript client has its streams at the leader of their shard. */
   async leadAtFirstStore(): Promise<void> {
     await this.cluster.withAdmin((admin) =>
@@ -181,7 +187,7 @@ export class Stage {
     ];
     switch (name) {
       case 'JavaScript': {
-        const storeProtocol = this.#network.proxy === 'http2' ? 'grpc' : 'tcp';
+        const storeProtocol = (this.#network.proxy ?? 'tcp') === 'tcp' ? 'tcp' : 'grpc';
         return runInNode({ ...at('native'), address: cluster.placement, driver: 'JavaScript', storeProtocol });
       }
       case 'Embedded':

@@ -26,7 +26,7 @@ Response = TypeVar("Response", bound=Message)
 StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse, WatchLockResponse)
 SERVICE = "/skerry.gateway.v1.Gateway/"
 # These calls keep or end earlier work, so they neither wait for others nor give up under overload.
-_URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "ResolveTransaction"})
+_URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "RenewClaims", "SettleClaims", "ResolveTransaction"})
 
 
 class Gateway:
