@@ -1,6 +1,6 @@
 import { validateRevision } from '../../client/core/arguments.js';
 import { invalidArgument } from '../../client/errors.js';
-import { type Claim, Claims } from '../../client/recipes/queue/claims.js';
+import { type MessageClaim, Claims } from '../../client/recipes/queue/claims.js';
 import { idBytes } from '../../client/recipes/queue/queue_layout.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
@@ -17,7 +17,7 @@ import { checkElementCount } from './write_plan.js';
  * It names no queue. The key of its row begins with the queue of the request, for which the caller needs the
  * grants of a consumer. A forged receipt therefore achieves nothing that those grants do not allow.
  */
-export interface Receipt extends Claim {
+export interface Receipt extends MessageClaim {
   readonly valueBytes: number;
 }
 

@@ -6,7 +6,7 @@ import { MessageRow } from './message_row.js';
 import { type ConsumerSettings, recordFailure } from './queue_consumer.js';
 
 /** What a process must know to renew or settle a message that another process has claimed. */
-export interface Claim {
+export interface MessageClaim {
   readonly id: Buffer;
   /** The failures before this attempt. The next consumer of the message has counted one more. */
   readonly failures: number;
@@ -16,7 +16,7 @@ export interface Claim {
 }
 
 interface Found {
-  readonly claim: Claim;
+  readonly claim: MessageClaim;
   readonly row: MessageRow;
   readonly value: Buffer;
   readonly message: StoredMessage;
@@ -41,7 +41,7 @@ export class Claims {
   }
 
   /** Hides the message for up to a visibility timeout from now. Returns null if the claim is lost. */
-  async renew(known: Claim): Promise<Claim | null> {
+  async renew(known: MessageClaim): Promise<MessageClaim | null> {
     const { runtime, visibilityTimeoutMs } = this.#settings;
     return this.#change(known, async ({ claim, row, value }) => {
       const dueMs = this.#roundDown(claim, runtime.wallMs() + visibilityTimeoutMs);
@@ -50,13 +50,13 @@ export class Claims {
     });
   }
 
-  async acknowledge(known: Claim): Promise<void> {
+  async acknowledge(known: MessageClaim): Promise<void> {
     // The row has rarely moved, and then need not be read.
     if (await this.#toRow(known).remove()) return;
     await this.#change(known, async ({ claim, row }) => ((await row.remove()) ? claim : null));
   }
 
-  async fail(known: Claim, error: unknown): Promise<void> {
+  async fail(known: MessageClaim, error: unknown): Promise<void> {
     await this.#change(known, async ({ claim, row, message }) =>
       (await recordFailure(this.#settings, row, message, error)) ? claim : null,
     );
@@ -66,7 +66,7 @@ export class Claims {
    * Returns a message to the front of its queue without counting an attempt. The next claim then has the same
    * number of failures, so only the revision keeps a repeated call from releasing that one too.
    */
-  async release(known: Claim): Promise<void> {
+  async release(known: MessageClaim): Promise<void> {
     const { layout, format, runtime } = this.#settings;
     const found = await this.#read(known, [known.dueMs]);
     if (found?.claim.revision !== known.revision) return;
@@ -75,7 +75,10 @@ export class Claims {
   }
 
   /** `write` returns null if the row has changed since it was read. */
-  async #change(known: Claim, write: (found: Found) => Promise<Claim | null>): Promise<Claim | null> {
+  async #change(
+    known: MessageClaim,
+    write: (found: Found) => Promise<MessageClaim | null>,
+  ): Promise<MessageClaim | null> {
     for (let races = 0; races < claimRacesMax; races++) {
       const found = await this.#find(known);
       if (found === null) return null;
@@ -86,7 +89,7 @@ export class Claims {
     throw new SkerryError('SERVER_BUSY', message, { retryable: true, details: { limit: 'claim_races' } });
   }
 
-  async #find(known: Claim): Promise<Found | null> {
+  async #find(known: MessageClaim): Promise<Found | null> {
     const { runtime, visibilityTimeoutMs } = this.#settings;
     const unmoved = await this.#read(known, [known.dueMs]);
     if (unmoved !== null) return unmoved;
@@ -97,7 +100,7 @@ export class Claims {
     return (await this.#read(known, dues)) ?? this.#read(known, dues);
   }
 
-  async #read(known: Claim, dues: readonly number[]): Promise<Found | null> {
+  async #read(known: MessageClaim, dues: readonly number[]): Promise<Found | null> {
     const { client, layout, format } = this.#settings;
     const keys = dues.map((dueMs) => layout.messageKey(known.id, dueMs));
     const entries = await client.getEntries(keys, this.#readOptions());
@@ -112,12 +115,12 @@ export class Claims {
     return null;
   }
 
-  #toRow({ id, dueMs, revision }: Claim): MessageRow {
+  #toRow({ id, dueMs, revision }: MessageClaim): MessageRow {
     const { client, layout } = this.#settings;
     return new MessageRow(client, layout, layout.messageKey(id, dueMs), revision);
   }
 
-  #roundDown({ dueMs }: Claim, timeMs: number): number {
+  #roundDown({ dueMs }: MessageClaim, timeMs: number): number {
     return dueMs + Math.floor((timeMs - dueMs) / this.#stepMs) * this.#stepMs;
   }
 }
