@@ -171,13 +171,16 @@ export class MemoryLoads implements Disposable {
   async #consume(): Promise<void> {
     const stream = this.#open(service.consume);
     const start = wire.StartConsumer.create({ keyspace, queue, concurrency: 64, visibilityTimeoutMs: 2 * holdMs });
-    stream.write({ request: { $case: 'start', value: start } });
-    const stop = setTimeout(() => stream.write({ request: { $case: 'stop', value: true } }), holdMs);
+    stream.write(wire.ConsumeRequest.create({ request: { $case: 'start', value: start } }));
+    const stop = setTimeout(
+      () => stream.write(wire.ConsumeRequest.create({ request: { $case: 'stop', value: true } })),
+      holdMs,
+    );
     try {
       for await (const { response } of stream as AsyncIterable<wire.ConsumeResponse>) {
         if (response?.$case !== 'delivery') continue;
         const request = { $case: 'ack', value: response.value.deliveryId } as const;
-        setTimeout(() => stream.writable && stream.write({ request }), 1_000);
+        setTimeout(() => stream.writable && stream.write(wire.ConsumeRequest.create({ request })), 1_000);
       }
     } finally {
       clearTimeout(stop);
