@@ -17,7 +17,7 @@ const ttlMs = 8_000;
 const typedErrors = ['CLIENT_OVERLOADED', 'SERVER_BUSY', 'DEADLINE_EXCEEDED', 'UNDETERMINED'];
 
 export async function checkOverload(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {
-  await new Cast(t, stage, names).each('keeps working and keeps its lock', async ({ client, observer, key }) => {
+  await new Cast(t, stage, names).inTurn('keeps working and keeps its lock', async ({ client, observer, key }) => {
     const lock = await client.run({ op: 'lock', key: key('lock'), ttlMs });
     const lease = await client.run({ op: 'lease', key: key('leased'), value: 'v', ttlMs });
     const calls: Promise<WorkerResponse>[] = [];

@@ -11,7 +11,6 @@ from google.protobuf.message import Message
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 
-from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds
 from skerry._cluster import Cluster
 from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
@@ -129,7 +128,7 @@ class Failover:
     """The retries of one call or stream."""
 
     def __init__(self, gateway: Gateway, *, is_refusable: bool = False) -> None:
-        self._refusals_left = limits.SHED_ATTEMPTS_MAX if is_refusable else math.inf
+        self._is_refusable = is_refusable
         self.last_error: SkerryError | None = None
         self._gateway = gateway
         self._store: Store | None = None
@@ -161,11 +160,9 @@ class Failover:
             self._full.add(self._store.id)
             self._gateway.leave(self._store)
             return True
-        elif error.code == "CLIENT_OVERLOADED" and error.details.get("limit") == SHED_LIMIT:
-            # Retries would add to the overload.
-            self._refusals_left -= 1
-            if self._refusals_left == 0:
-                return False
+        elif self._is_refusable and error.details.get("limit") == SHED_LIMIT:
+            # Moving on would take the whole overload to a store that has yet to notice it.
+            return False
         elif not (error.retryable or error.may_be_applied) or error.reason == "LOCK_HELD":
             return False
         logger.debug("retrying at another store after this failure: %s", error)

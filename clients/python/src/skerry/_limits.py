@@ -58,8 +58,6 @@ WAITING_CALLS_MIN = 64
 WAITING_MAX = 0.1
 WAITING_SHARE_MAX = 1 / 10
 WAITING_DROP_FACTOR = 5
-# The stores that a refused call of the Gateway service tries.
-SHED_ATTEMPTS_MAX = 2
 # The running calls of the Gateway service follow the latency target, within these bounds.
 GATE_CALLS_MIN = 64
 GATE_CALLS_MAX = 4096
