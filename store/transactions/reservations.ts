@@ -58,7 +58,7 @@ type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
  * Two kinds of writes never wait here, which rules out deadlocks. A write of a transaction that has a
  * reservation proceeds immediately. A step of two-phase commit without one fails, because it may hold locks
  * elsewhere. Renewals do not wait either, because a slow reader would otherwise end leases and locks. They
- * keep the revision of their entry, so they cause no conflict.
+ * cause no conflict, because they keep the revision of their entry or change only a queue's hidden rows.
  *
  * A client also reserves keys for a caller whose checked writes keep failing (retry_turns.ts). Such a
  * reservation can admit every write of its session to those keys, because the caller's retry waits behind
