@@ -5,7 +5,7 @@ import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_me
 import { parseRevision } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
 import type { SpanPosition } from './change_reader.js';
-import { noKey, type Selection } from './history_calls.js';
+import { highest, noKey, type Selection } from './history_calls.js';
 import { cursorSpansMax } from './limits.js';
 
 /** The position of a change feed. */
@@ -37,10 +37,10 @@ export class CursorCodec {
   }
 
   encode({ spans, snapshotFrom }: FeedPosition, timeline: number | null): string {
-    const groupSize = Math.ceil(spans.length / cursorSpansMax);
     const encoded: FeedCursor['spans'] = [];
-    for (let at = 0; at < spans.length; at += groupSize) {
-      const group = spans.slice(at, at + groupSize);
+    const starts = findGroupStarts(spans);
+    for (const [index, at] of starts.entries()) {
+      const group = spans.slice(at, starts[index + 1]);
       const after = Math.min(...group.map((span) => span.after));
       if (encoded.at(-1)?.after !== after)
         encoded.push({ startKey: at === 0 ? noKey : (group[0]?.startKey ?? noKey), after });
@@ -84,6 +84,18 @@ export class CursorCodec {
     if (spans.length === 0) throw malformedCursorError();
     return { spans, snapshotFrom: null, timeline };
   }
+}
+
+/**
+ * Divides spans into groups, which a cursor stores with their lowest revision. The span with the highest
+ * revision stays alone. An ordered feed would otherwise resume as if all spans were at one revision, and
+ * deliver transactions to a copy that has later entries.
+ */
+function findGroupStarts(spans: readonly SpanPosition[]): number[] {
+  const groupSize = Math.ceil(spans.length / cursorSpansMax);
+  const highestRevision = highest(spans.map(({ after }) => after));
+  const top = spans.findIndex(({ after }) => after === highestRevision);
+  return [...spans.keys()].filter((at) => at % groupSize === 0 || at === top || at === top + 1);
 }
 
 function parse(text: string): FeedCursor {

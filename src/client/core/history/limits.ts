@@ -20,7 +20,7 @@ export const feedPageBytesTotal = 8 * 1024 * 1024;
 /** The smallest and the largest page of one shard. */
 export const feedPageBytesMin = 4 * 1024;
 export const feedPageBytesMax = 512 * 1024;
-/** The maximum number of spans in a cursor. With more shards, adjacent ones share their lowest position. */
+/** With more shards than this, adjacent ones share their lowest position in a cursor, except the highest. */
 export const cursorSpansMax = 32;
 /**
  * When shards share a span, the feed advances the resolved revision of idle shards at this interval, or at
