@@ -1,4 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { exitCodes } from '../src/base/config/exit_codes.js';
 import { runServer } from '../src/server/run_server.js';
 import { StoreDirectoryError } from './directory_errors.js';
@@ -15,11 +16,15 @@ const v8Flags = [
   // Frames and entries are allocated outside the small heap and would trigger a full collection every second.
   // Let the heap grow to four times its size after the last collection.
   '--heap-growing-percent=300',
+  // The threads of a store collect their dead buffers themselves.
+  '--expose-gc',
 ];
 
 /** The `skerry-store` command. */
 export function main(argv: readonly string[]): Promise<void> {
   for (const flag of v8Flags) setFlagsFromString(flag);
+  // Only the contexts that are created from now on have the function.
+  globalThis.gc ??= runInNewContext('gc') as NodeJS.GCFunction;
   return runServer(
     {
       name: 'skerry-store',

@@ -3,25 +3,27 @@ import type { Registry } from 'prom-client';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import { type Runtime, within } from '../src/base/runtime.js';
+import { type Runtime, type TimerHandle, within } from '../src/base/runtime.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { type LineageOptions, LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
-import { openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
+import { makeAllocatorFrugal, openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
 import { forgetLostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js';
 import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/server/run_server.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
 import type { RpcServer, ServerHost, ServerPort } from '../src/server/server_network.js';
 import type { GrpcService } from '../src/net/transport/port/grpc_server.js';
+import type { FramesAcceptor } from '../src/net/transport/port/port_listener.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { failedStartCloseMsMax } from './limits.js';
 import { chooseMemoryBytes, measureMemory } from './memory/available_memory.js';
+import { countReaderThreads, watchProcessMemory } from './memory/process_memory.js';
 import { createStoreMemory, type StoreMemory } from './memory/store_memory.js';
 import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
@@ -76,6 +78,7 @@ export class StoreServer {
   #denoKv: DenoKvServer | null = null;
   #gateway: LazyService | null = null;
   #store: Store | null = null;
+  #memoryWatch: TimerHandle | null = null;
   #closing: Promise<void> | null = null;
 
   /** @throws ConfigError */
@@ -173,24 +176,13 @@ export class StoreServer {
     const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
-    const memory = this.#divideMemory();
-    const caches = {
-      cacheBytes: memory.block_cache.bytesMax,
-      valueCacheBytes: memory.value_cache.bytesMax,
-      writeBufferBytes: memory.write_buffers.bytesMax,
-    };
-    const engineSettings = {
-      ...config.engine,
-      ...caches,
-      binding,
-      accelerator,
-      path: directory.enginePath,
-      onFatal: fatal,
-    };
-    this.#engine = await openEngine({ ...engineSettings, releasesWalSpace: isEmbedded }, logger);
-    const { segmentBytes, cacheBytes: _cacheBytes, diskStallMs, ...raft } = config.raft;
+    const memory = this.#divideMemory(accelerator);
+    const path = directory.enginePath;
+    const engineSettings = { ...config.engine, ...sizeEngine(memory), binding, accelerator, onFatal: fatal };
+    this.#engine = await openEngine({ ...engineSettings, path, releasesWalSpace: isEmbedded }, logger);
+    const { segmentBytes, cacheBytes = memory.log_cache.bytesMax, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
-    this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: memory.log_cache.bytesMax });
+    this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const lineage = await this.#openLineage(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, lineage, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
@@ -228,12 +220,7 @@ export class StoreServer {
       fatal,
     }));
     forgetLostRows(directory.enginePath);
-    const clients = (this.#clients = new ClientStreams(store.kv));
-    const acceptFrames = transport.acceptor((stream, identity) => {
-      // A client that needs no token sends none, so its first frame may already be large.
-      if (store.access.admit({ identity }).error === undefined) stream.allowLargeFrames();
-      clients.accept(stream, identity);
-    }, memory.incoming);
+    const acceptFrames = this.#createAcceptor(store, transport);
     let registry: Registry | null = null;
     const streams = shareStreams(runtime, (id) => id === storeId || transport.isConnected(id), memory.streams);
     const services = this.#createServices(store, streams, () => registry);
@@ -253,8 +240,8 @@ export class StoreServer {
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }
 
-  #divideMemory(): StoreMemory {
-    const { config, logger } = this.#options;
+  #divideMemory(hasAccelerator: boolean): StoreMemory {
+    const { config, logger, isEmbedded = false } = this.#options;
     const memoryBytes = chooseMemoryBytes(config.memoryBytes, measureMemory());
     const memory = createStoreMemory(memoryBytes, config);
     const neededBytes = memory.total.bytesMax;
@@ -264,7 +251,23 @@ export class StoreServer {
         'the store may exceed its memory: raise memory_bytes, or shrink the caches',
       );
     }
+    // The process of an embedded store belongs to the application.
+    if (!isEmbedded && this.#closing === null) {
+      this.#memoryWatch = watchProcessMemory(this.#runtime, neededBytes, {
+        readResidentBytes: () => process.memoryUsage.rss(),
+        makeFrugal: hasAccelerator ? makeAllocatorFrugal : null,
+      });
+    }
     return memory;
+  }
+
+  #createAcceptor(store: Store, transport: TcpTransport): FramesAcceptor {
+    const clients = (this.#clients = new ClientStreams(store.kv));
+    return transport.acceptor((stream, identity) => {
+      // A client that needs no token sends none, so its first frame may already be large.
+      if (store.access.admit({ identity }).error === undefined) stream.allowLargeFrames();
+      clients.accept(stream, identity);
+    }, store.memory.incoming);
   }
 
   async #openLineage(
@@ -373,6 +376,7 @@ export class StoreServer {
 
   async #closeAll(): Promise<void> {
     this.#grpc?.setServing(false);
+    this.#memoryWatch?.cancel();
     // Close them concurrently, because each waits for its requests and the time for shutdown is short.
     await Promise.all([this.#redis?.close(), this.#denoKv?.close(), this.#gateway?.close()]);
     const store = this.#store;
@@ -388,6 +392,15 @@ export class StoreServer {
     this.#directory = null;
     this.#store = null;
   }
+}
+
+function sizeEngine(memory: StoreMemory) {
+  return {
+    cacheBytes: memory.block_cache.bytesMax,
+    valueCacheBytes: memory.value_cache.bytesMax,
+    writeBufferBytes: memory.write_buffers.bytesMax,
+    readerThreadsMax: countReaderThreads(memory.total.bytesMax),
+  };
 }
 
 interface Frontends {

@@ -7,6 +7,7 @@ import { must } from '../../src/base/assert.js';
 import { valueBytesMax } from '../../src/base/limits.js';
 import { type AdminClient, SkerryClient } from '../../src/client/index.js';
 import * as wire from '../../src/gen/skerry/gateway/v1/gateway.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type BenchCluster, keyspace, pause } from './bench_cluster.js';
 import { repeat } from './drive.js';
 import { connectRedis, sendPipeline } from './redis_calls.js';
@@ -16,8 +17,8 @@ const MiB = 2 ** 20;
 const service = wire.GatewayService;
 
 export const heavyLoadNames = ['values', 'scans', 'unread', 'consumers', 'transactions', 'redis', 'snapshots'] as const;
-/** Its one replica moves to the first store and away again. */
-export const movedKeyspace = 'moved';
+/** Its one shard is on another store, and is copied to the first store again and again. */
+export const copiedKeyspace = 'copied';
 
 /** Random, so that nothing is saved by compression. */
 const largest = randomBytes(valueBytesMax);
@@ -27,17 +28,21 @@ const small = largest.subarray(0, 100);
 const largeKeys = 8;
 const scannedRows = 1_024;
 const redisKeys = 64;
-const movedMiB = 128;
+const copiedMiB = 128;
 const queue = Buffer.from('jobs');
-/** How long a reader stalls, a transaction stays open and a consumer runs, in milliseconds. */
-const holdMs = 8_000;
-/** The pause of a light client after each call, and of a heavy one after a failure. */
-const restMs = 100;
+/**
+ * How long a reader stalls, a transaction stays open and a consumer runs, in milliseconds. Each heavy caller
+ * starts one call in this time, so that the loads exhaust the memory before the processors.
+ */
+const holdMs = 24_000;
+const lightPerSecond = 4;
 
 interface MemoryLoad {
   readonly name: string;
+  /** A call is skipped while this many are running. */
   readonly callers: number;
-  readonly call: (caller: number) => Promise<unknown>;
+  readonly perSecond: number;
+  readonly call: (number: number) => Promise<unknown>;
 }
 
 /** The loads of the memory benchmark. Those of the gateway and of Redis all go to the first store. */
@@ -69,7 +74,7 @@ export class MemoryLoads implements Disposable {
       heavy('64 unread Redis GETs of 1 MiB', 4, () => this.#stallRedis()),
     ],
     consumers: [
-      heavy('enqueues of 1 MiB', 2, () =>
+      heavy('enqueues of 1 MiB', 16, () =>
         callUnary(
           this.#gateway,
           service.enqueue,
@@ -78,9 +83,13 @@ export class MemoryLoads implements Disposable {
       ),
       heavy('consumers of 64 messages at a time', 2, () => this.#consume()),
     ],
-    transactions: [heavy('open transactions of 8 MiB', 16, (caller) => this.#transact(caller))],
+    transactions: [
+      heavy('open transactions of 8 MiB', 16, (caller) =>
+        this.#transact(this.#gateway, `transaction/${caller}`, Array<Buffer>(8).fill(mebibyte), holdMs / 10),
+      ),
+    ],
     redis: [heavy('Redis pipelines of 256 x 64 KiB', 8, (caller) => this.#pipeline(caller))],
-    snapshots: [heavy('snapshots of 128 MiB, in and out', 1, () => this.#move())],
+    snapshots: [{ name: 'incoming snapshots of 128 MiB', callers: 1, perSecond: 1, call: () => this.#copy() }],
   };
 
   /** Writes the data that the loads read. */
@@ -88,8 +97,13 @@ export class MemoryLoads implements Disposable {
     const client = await cluster.connect({ timeoutMs: 60_000 });
     await repeat(largeKeys, 1, (at) => client.set(`large/${at}`, largest));
     await repeat(scannedRows, 16, (at) => client.set(`scan/${at}`, row));
-    const moved = await SkerryClient.connect({ ...cluster.local.connection, keyspace: movedKeyspace });
-    await repeat(movedMiB, 4, (at) => moved.set(String(at), mebibyte)).finally(() => moved.close());
+    const [first, second] = cluster.local.stores.map(({ ready }) => must(ready.storeId, 'a store id'));
+    const { shardId, replicas } = await readCopiedShard(admin);
+    if (first !== undefined && replicas[0]?.storeId === first) {
+      await admin.moveReplica({ shardId, fromStoreId: first, toStoreId: must(second, 'a second store'), wait: true });
+    }
+    const copied = await SkerryClient.connect({ ...cluster.local.connection, keyspace: copiedKeyspace });
+    await repeat(copiedMiB, 4, (at) => copied.set(String(at), mebibyte)).finally(() => copied.close());
     using redis = connectRedis(cluster, 0);
     await repeat(redisKeys, 4, (at) => redis.set(`large:${at}`, mebibyte));
     return new MemoryLoads(cluster, admin, client, await cluster.connect());
@@ -105,16 +119,17 @@ export class MemoryLoads implements Disposable {
     const gateway = this.#dial();
     const redis = connectRedis(cluster, 0);
     this.#opened.add({ close: () => redis.disconnect() });
-    const key = Buffer.from('light/gateway');
     this.light = [
-      light('light native put and get', async () => {
-        await lightClient.set('light/native', small);
-        await lightClient.get('light/native');
+      light('light native put and get', async (number) => {
+        await lightClient.set(`light/native/${number}`, small);
+        await lightClient.get(`light/native/${number}`);
       }),
-      light('light gateway put and get', async () => {
+      light('light gateway put and get', async (number) => {
+        const key = Buffer.from(`light/gateway/${number}`);
         await callUnary(gateway, service.put, wire.PutRequest.create({ keyspace, key, value: small }));
         await callUnary(gateway, service.get, wire.GetRequest.create({ keyspace, key }));
       }),
+      light('light gateway transaction', (number) => this.#transact(gateway, `light/${number}`, [small], 0)),
       light('light Redis INCR and GET', () =>
         sendPipeline(redis, [
           ['INCR', 'light'],
@@ -157,19 +172,19 @@ export class MemoryLoads implements Disposable {
       const stream = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' });
       ended.push(once(stream.end(Buffer.concat([header, body])), 'close'));
     }
-    await Promise.all([Promise.allSettled(ended), pause(holdMs).then(() => session.destroy())]);
+    await Promise.all([Promise.allSettled(ended), pause(0.9 * holdMs).then(() => session.destroy())]);
   }
 
   async #stallRedis(): Promise<void> {
     const socket = connect({ host: '127.0.0.1', port: this.#redisPort });
     await once(socket, 'connect');
     socket.pause().write(Array.from({ length: redisKeys }, (_, at) => `GET large:${at}\r\n`).join(''));
-    await Promise.all([Promise.allSettled([once(socket, 'close')]), pause(holdMs).then(() => socket.destroy())]);
+    await Promise.all([Promise.allSettled([once(socket, 'close')]), pause(0.9 * holdMs).then(() => socket.destroy())]);
   }
 
   /** Acknowledges each message after a second. */
   async #consume(): Promise<void> {
-    const stream = this.#open(service.consume);
+    const stream = openStream(this.#gateway, service.consume);
     const start = wire.StartConsumer.create({ keyspace, queue, concurrency: 64, visibilityTimeoutMs: 2 * holdMs });
     stream.write(wire.ConsumeRequest.create({ request: { $case: 'start', value: start } }));
     const stop = setTimeout(
@@ -188,9 +203,9 @@ export class MemoryLoads implements Disposable {
     }
   }
 
-  /** Buffers its writes at the store, one MiB at a time, and then commits. */
-  async #transact(caller: number): Promise<void> {
-    const stream = this.#open(service.transaction);
+  /** Buffers its writes at the store, one value at a time, and then commits. */
+  async #transact(gateway: Client, prefix: string, values: readonly Buffer[], pauseMs: number): Promise<void> {
+    const stream = openStream(gateway, service.transaction);
     const responses = (stream as AsyncIterable<wire.TransactionResponse>)[Symbol.asyncIterator]();
     const exchange = (request: wire.DeepPartial<wire.TransactionRequest>): Promise<unknown> => {
       stream.write(wire.TransactionRequest.create(request));
@@ -198,19 +213,15 @@ export class MemoryLoads implements Disposable {
     };
     try {
       await exchange({ request: { $case: 'begin', value: { keyspace, timeoutMs: 60_000 } } });
-      for (let at = 0; at < 8; at++) {
-        const put = { key: Buffer.from(`transaction/${caller}/${at}`), op: { $case: 'put', value: mebibyte } } as const;
+      for (const [at, value] of values.entries()) {
+        const put = { key: Buffer.from(`${prefix}/${at}`), op: { $case: 'put', value } } as const;
         await exchange({ request: { $case: 'flush', value: true }, mutations: [put] });
-        await pause(holdMs / 8);
+        await pause(pauseMs);
       }
       await exchange({ request: { $case: 'commit', value: true } });
     } finally {
       stream.cancel();
     }
-  }
-
-  #open<Request, Response>(method: Method<Request, Response>): ClientDuplexStream<Request, Response> {
-    return this.#gateway.makeBidiStreamRequest(method.path, method.requestSerialize, method.responseDeserialize);
   }
 
   /** Half of the callers write, and the others read what those have written. */
@@ -222,21 +233,30 @@ export class MemoryLoads implements Disposable {
     await pipeline.runAll(requests, requests.length).finally(() => pipeline.close());
   }
 
-  async #move(): Promise<void> {
-    const [first, second] = this.#cluster.local.stores.map(({ ready }) => ready.storeId);
-    for await (const { route } of this.#admin.listShards(movedKeyspace)) {
-      const { shardId, replicas } = must(route?.shard, 'a shard');
-      const fromStoreId = must(replicas[0], 'a replica').storeId;
-      const toStoreId = must(fromStoreId === first ? second : first, 'a store id');
-      await this.#admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: true });
-    }
+  async #copy(): Promise<void> {
+    const storeId = must(this.#cluster.local.stores[0]?.ready.storeId, 'a store id');
+    const { shardId } = await readCopiedShard(this.#admin);
+    await this.#admin.addReplica({ shardId, storeId, learner: true, wait: true });
+    await this.#admin.removeReplica({ shardId, storeId, wait: true });
   }
+}
+
+async function readCopiedShard(admin: AdminClient): Promise<Shard> {
+  for await (const { route } of admin.listShards(copiedKeyspace)) return must(route?.shard, 'a shard');
+  throw new Error(`the keyspace ${copiedKeyspace} has no shard`);
 }
 
 type Method<Request, Response> = Pick<
   MethodDefinition<Request, Response>,
   'path' | 'requestSerialize' | 'responseDeserialize'
 >;
+
+function openStream<Request, Response>(
+  client: Client,
+  method: Method<Request, Response>,
+): ClientDuplexStream<Request, Response> {
+  return client.makeBidiStreamRequest(method.path, method.requestSerialize, method.responseDeserialize);
+}
 
 function callUnary<Request, Response>(
   client: Client,
@@ -251,15 +271,10 @@ function callUnary<Request, Response>(
   });
 }
 
-/** Its latency includes the pause. */
-function light(name: string, call: () => Promise<unknown>): MemoryLoad {
-  return { name, callers: 1, call: () => Promise.all([call(), pause(restMs)]) };
+function light(name: string, call: MemoryLoad['call']): MemoryLoad {
+  return { name, callers: Infinity, perSecond: lightPerSecond, call };
 }
 
 function heavy(name: string, callers: number, call: MemoryLoad['call']): MemoryLoad {
-  const restAndRethrow = async (error: unknown): Promise<never> => {
-    await pause(restMs);
-    throw error;
-  };
-  return { name, callers, call: (caller) => call(caller).catch(restAndRethrow) };
+  return { name, callers, perSecond: (callers * 1_000) / holdMs, call: (number) => call(number % callers) };
 }

@@ -60,8 +60,11 @@ export const getProbeShare = 0.02;
 export const readerThreadsMax = 24;
 /** The reader threads that start at the same time. Each keeps a processor busy while it loads its code. */
 export const readerStartsMax = 2;
-/** The reader threads that may run scans. The others stay available for gets. */
-export const readerScansMax = 16;
+/** The share of the reader threads that may run scans. The others stay available for gets. */
+export const readerScanShare = 2 / 3;
+/** The growth of its buffers at which a reader thread collects garbage, or the storage thread does. */
+export const readerGarbageBytes = 2 * 1024 * 1024;
+export const storageGarbageBytes = 8 * 1024 * 1024;
 /** The maximum number of keys in one job. A read that arrives when all threads are busy waits for one job. */
 export const readerJobKeysMax = 8;
 /** A reader thread exits after it has been idle for between once and twice this time. */
@@ -73,6 +76,11 @@ export const readerYoungHeapMb = 4;
  * the engine's WAL takes another one, which leaves one for the Raft log.
  */
 export const pooledEngineCallsMax = 2;
+
+/** A frugal allocator returns freed blocks from this size. A socket's read buffer is smaller. */
+export const frugalMappedBytes = 128 * 1024;
+/** The free bytes that it keeps at the end of each heap, so that small blocks need no system calls. */
+export const frugalSpareBytes = 4 * 1024 * 1024;
 
 /** The maximum number of the accelerator's threads for gets, and therefore of their concurrent disk reads. */
 export const acceleratedGetThreadsMax = 64;
@@ -226,6 +234,6 @@ assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits a
 assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
 assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
 assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
-assert(readerThreadsMax - readerScansMax > 0, 'scans leave reader threads for gets');
+assert(readerScanShare < 1, 'scans leave reader threads for gets');
 assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
 assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');

@@ -1,10 +1,12 @@
 import { existsSync } from 'node:fs';
 import { z } from 'zod';
+import { assert } from '../base/assert.js';
 import type { Logger } from '../base/logger.js';
 import { loadAddon } from './accelerator/addon.js';
 import { CachedEngine } from './cached_engine.js';
 import { loadDevBinding, openRocksdbDevEngine } from './dev/rocksdb_dev_engine.js';
 import { type Engine, EngineError } from './engine.js';
+import { frugalMappedBytes, frugalSpareBytes } from './limits.js';
 import { type BindingName, bindingNames, loadBinding } from './rocksdb/load_binding.js';
 import { openRocksdbEngine, type RocksdbEngineOptions } from './rocksdb/rocksdb_engine.js';
 
@@ -98,6 +100,16 @@ export function selectAccelerator(isWanted: boolean, binding: BindingName | null
   }
   logger.info({ reason }, 'running without the accelerator');
   return false;
+}
+
+/**
+ * By default, glibc keeps freed buffers of up to 32 MiB in a heap for each thread, which adds up to hundreds
+ * of MiB. This makes it return them, at the price of page faults. It needs the accelerator.
+ */
+export function makeAllocatorFrugal(): void {
+  const addon = loadAddon();
+  assert(typeof addon !== 'string', 'the accelerator is available');
+  addon.limitAllocator(frugalMappedBytes, frugalSpareBytes);
 }
 
 interface EngineSettings extends Omit<RocksdbEngineOptions, 'binding'> {

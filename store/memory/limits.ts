@@ -10,7 +10,13 @@ export const memoryBytesRecommended: number = 2048 * MiB;
 export const unconfinedBytesMax: number = 4096 * MiB;
 
 /** The code, heaps and threads of a store under load, without its caches and the data of requests. */
-export const runtimeBytes: number = 256 * MiB;
+export const runtimeBytes: number = 384 * MiB;
+/** A store may start a reader thread of about 20 MiB for each `eachBytes` above `firstBytes`. */
+export const readerThreadMemory = { firstBytes: 512 * MiB, eachBytes: 128 * MiB, threadsMin: 2 } as const;
+/** Above this share of its budget, a store collects garbage whenever its buffers have grown by that much. */
+export const collectionLimits = { share: 0.8, growthBytes: 24 * MiB, intervalMs: 100 } as const;
+/** With less of its budget left, a store cannot afford the freed buffers that its allocator would keep. */
+export const allocatorHeadroomBytes: number = 1024 * MiB;
 /** The two memtables of RocksDB. Their size can be set only with compression. */
 export const plainWriteBufferBytes: number = 128 * MiB;
 
@@ -26,7 +32,7 @@ export const cacheSizes = {
  * The share of the remaining memory that requests may hold. The rest is for what no account sees: the copies
  * that are made on the way to the disk and the network, and garbage that has not been collected yet.
  */
-export const requestShare = 0.5;
+export const requestShare = 0.56;
 /** Requests get this much even if the caches leave less, so that the largest command can still run. */
 export const requestBytesMin: number = 128 * MiB;
 

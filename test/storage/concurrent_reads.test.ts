@@ -221,3 +221,17 @@ t.test('slow gets wait for the first reader, and are served if it cannot start',
   t.equal(pool.prepare(), false);
   t.equal(await read(), 'old,old,');
 });
+
+t.test('a pool starts no more threads than its store has memory for', async (t) => {
+  let started = 0;
+  const startThread = (): Worker => {
+    const thread = new EventEmitter();
+    started++;
+    queueMicrotask(() => thread.emit('message', {}));
+    return thread as unknown as Worker;
+  };
+  const settings = { binding: 'nxtedition', handle: 0n, clock: 'stepped', threadsMax: 3 } as const;
+  const pool = new ReaderPool(settings, new Bench('ab'), createClock('stepped'), startThread);
+  for (let attempt = 0; attempt < 5; attempt++) await pool.start();
+  t.strictSame([started, pool.size], [3, 3]);
+});

@@ -11,8 +11,8 @@ export const cutOffChecksMax = 5;
 export const stalledChecksMax = 2;
 
 /**
- * Above this, or above half of the memory that the streams may have, stalled streams are ended and new ones
- * wait. The largest stream is not counted, so that one slow reader of a large range or reply can finish.
+ * Above this, stalled streams are ended and new ones wait. The largest stream is not counted, so that one
+ * slow reader of a large range or reply can finish.
  */
 export const streamPressureBytes: number = 64 * 1024 * 1024;
 

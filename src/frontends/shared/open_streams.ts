@@ -79,7 +79,7 @@ export class OpenStreams {
   /** Waits until a new stream may begin to read entries. @throws SkerryError SERVER_BUSY */
   async waitForMemory(signal: AbortSignal): Promise<void> {
     const runtime = this.#runtime;
-    for (const endMs = runtime.nowMs() + limits.admissionWaitMs; this.#isUnderPressure();) {
+    for (const endMs = runtime.nowMs() + limits.admissionWaitMs; this.#holdsMoreThan(this.pressureBytes);) {
       if (runtime.nowMs() >= endMs) throw memoryError('retry at another store');
       await sleep(runtime, 2 * limits.admissionPollMs * runtime.random());
       signal.throwIfAborted();
@@ -107,8 +107,8 @@ export class OpenStreams {
     this.#timer = null;
   }
 
-  #isUnderPressure(): boolean {
-    const pressureBytes = Math.min(this.pressureBytes, (this.heldBytes + this.#memory.freeBytes) / 2);
+  /** The largest stream is not counted. */
+  #holdsMoreThan(pressureBytes: number): boolean {
     let allowedBytes = pressureBytes;
     if (this.heldBytes <= allowedBytes) return false;
     for (const { bytes } of this.#holders) {
@@ -148,7 +148,9 @@ export class OpenStreams {
       stream.cutOffChecks = source === null || reaches.get(source) === true ? 0 : stream.cutOffChecks + 1;
       if (stream.cutOffChecks >= limits.cutOffChecksMax) owner.end('cutOff', cutOffError);
     }
-    this.#evict(this.#findStalled(), () => this.#isUnderPressure());
+    // With little memory, stalled streams end sooner. New ones do not wait sooner, because most stay small.
+    const pressureBytes = Math.min(this.pressureBytes, (this.heldBytes + this.#memory.freeBytes) / 2);
+    this.#evict(this.#findStalled(), () => this.#holdsMoreThan(pressureBytes));
   }
 }
 

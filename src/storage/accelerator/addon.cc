@@ -23,6 +23,10 @@
 #include <string>
 #include <vector>
 
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
+
 #include "get_threads.h"
 
 static_assert(ROCKSDB_MAJOR == 9 && ROCKSDB_MINOR == 7 && ROCKSDB_PATCH == 4, "review this file for a new binding");
@@ -602,6 +606,17 @@ napi_value ingest(const Call& call) {
   });
 }
 
+// The allocator
+
+napi_value limitAllocator([[maybe_unused]] const Call& call) {
+#ifdef __GLIBC__
+  const int mapped = mallopt(M_MMAP_THRESHOLD, static_cast<int>(call.count(0)));
+  const int trimmed = mallopt(M_TRIM_THRESHOLD, static_cast<int>(call.count(1)));
+  require(mapped == 1 && trimmed == 1, "thresholds that the allocator accepts");
+#endif
+  return nullptr;
+}
+
 }  // namespace
 
 NAPI_MODULE_INIT() {
@@ -618,6 +633,7 @@ NAPI_MODULE_INIT() {
       {"appendRows", exported<appendRows>},
       {"finishTable", exported<finishTable>},
       {"ingest", exported<ingest>},
+      {"limitAllocator", exported<limitAllocator>},
   };
   for (const auto& [name, callback] : functions) {
     napi_value function;

@@ -62,6 +62,11 @@ export interface Addon {
   finishTable(db: Attachment, table: number): Promise<unknown>;
   /** Moves a finished file into the database, atomically and durably. */
   ingest(db: Attachment, path: Buffer): Promise<unknown>;
+  /**
+   * Makes glibc return each freed block of at least `mappedBytes` to the system, and keep at most
+   * `spareBytes` at the end of a heap. It applies to the whole process, and only with glibc.
+   */
+  limitAllocator(mappedBytes: number, spareBytes: number): void;
 }
 
 export interface Attachment {

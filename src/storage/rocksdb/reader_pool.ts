@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../base/assert.js';
 import { hasCode, toError } from '../../base/thrown.js';
-import { readerIdleMs, readerScansMax, readerStartsMax, readerThreadsMax, readerYoungHeapMb } from '../limits.js';
+import { readerIdleMs, readerScanShare, readerStartsMax, readerThreadsMax, readerYoungHeapMb } from '../limits.js';
 import type { BindingName } from './load_binding.js';
 import { type ReaderJob, type ReaderResult, runJob } from './reader_jobs.js';
 import { DatabaseError, type DatabaseHandle, type DatabaseReader } from './rocksdb_binding.js';
@@ -11,6 +11,8 @@ export interface ReaderSettings {
   readonly binding: BindingName;
   readonly handle: DatabaseHandle;
   readonly clock: ClockKind;
+  /** At least 2. Default and maximum: readerThreadsMax. */
+  readonly threadsMax?: number | undefined;
 }
 
 /** A reader's first message is empty and says that it is ready. Each later one is the result of a job. */
@@ -39,6 +41,7 @@ interface Reader {
  */
 export class ReaderPool {
   readonly #settings: ReaderSettings;
+  readonly #threadsMax: number;
   readonly #db: DatabaseReader;
   readonly #clock: StorageClock;
   readonly #startThread: typeof startThread;
@@ -63,6 +66,7 @@ export class ReaderPool {
     this.#clock = clock;
     this.#startThread = start;
     this.#settings = settings;
+    this.#threadsMax = Math.min(readerThreadsMax, settings.threadsMax ?? Infinity);
   }
 
   get size(): number {
@@ -90,7 +94,7 @@ export class ReaderPool {
 
   /** Starts another thread if that is allowed. Resolves when it is ready or has failed to start. */
   async start(): Promise<void> {
-    if (this.#startingCount >= readerStartsMax || this.#isClosed || this.#readers.size >= readerThreadsMax) return;
+    if (this.#startingCount >= readerStartsMax || this.#isClosed || this.#readers.size >= this.#threadsMax) return;
     if (this.#clock.nowMs() < this.#nextStartMs) return;
     this.#startingCount++;
     try {
@@ -159,7 +163,7 @@ export class ReaderPool {
   }
 
   get #mayStartScan(): boolean {
-    return this.#scans.length > 0 && this.#scansRunning < readerScansMax;
+    return this.#scans.length > 0 && this.#scansRunning < Math.floor(this.#threadsMax * readerScanShare);
   }
 
   /** Alternates between gets and scans, so that neither starves the other. */

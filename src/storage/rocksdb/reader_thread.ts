@@ -1,6 +1,8 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
+import { readerGarbageBytes } from '../limits.js';
+import { BufferCollector } from '../buffer_collector.js';
 import { loadBinding } from './load_binding.js';
 import { type ReaderJob, runJob } from './reader_jobs.js';
 import type { ReaderMessage, ReaderSettings } from './reader_pool.js';
@@ -14,6 +16,7 @@ const settings = workerData as ReaderSettings;
 const { binding } = await loadBinding([settings.binding]);
 const db = binding.attach(settings.handle);
 const clock = createClock(settings.clock);
+const buffers = new BufferCollector(readerGarbageBytes);
 
 function run(job: ReaderJob): ReaderMessage {
   try {
@@ -32,5 +35,6 @@ port.on('message', (job: ReaderJob | null) => {
   }
   const result = run(job);
   port.postMessage(result, result.packed instanceof ArrayBuffer ? [result.packed] : []);
+  buffers.check();
 });
 port.postMessage({} satisfies ReaderMessage);

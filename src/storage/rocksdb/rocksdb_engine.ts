@@ -50,6 +50,8 @@ export interface RocksdbEngineOptions extends StorageSettings {
   readonly readBacklogMax?: number;
   /** Uses the reader threads however fast the disk is. For tests. */
   readonly alwaysUsesReaders?: boolean;
+  /** Lowers the limit on reader threads, to at least 2. */
+  readonly readerThreadsMax?: number;
   /** The clock of the storage thread and its readers. Default `real`; `stepped` is for tests. */
   readonly clock?: ClockKind;
   /** Called once, when a write or sync failed or the storage thread died. The store must exit. */
@@ -69,6 +71,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
       compression,
       backgroundJobs,
       alwaysUsesReaders,
+      readerThreadsMax: options.readerThreadsMax,
       accelerator,
       clock: options.clock ?? 'real',
       releasesWalSpace: options.releasesWalSpace,

@@ -7,7 +7,7 @@ import { removeAbandonedTables, TableFiles } from '../accelerator/table_files.js
 import { directoryBytes, freeBytes } from '../directory_space.js';
 import { EmptySpans } from '../empty_spans.js';
 import { EngineError, type RangeScan, type RangeSize } from '../engine.js';
-import { getManyKeysMax, openViewsMax, slowGetMs, slowSeekMs } from '../limits.js';
+import { getManyKeysMax, openViewsMax, slowGetMs, slowSeekMs, storageGarbageBytes } from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
 import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
@@ -17,6 +17,7 @@ import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
 import { OpenLoaders } from './open_loaders.js';
 import { type GetRequest, PointReads } from './point_reads.js';
 import { type PageFormat, toPageReply } from './reader_jobs.js';
+import { BufferCollector } from '../buffer_collector.js';
 import { ReaderPool } from './reader_pool.js';
 import { markCorrupt, rebuildIfCorrupt } from './rebuild.js';
 import { type Database, DatabaseError, type StorageSettings, toErrorCode } from './rocksdb_binding.js';
@@ -43,6 +44,7 @@ const port = must(parentPort, 'the storage thread has a parent');
 interface ThreadSettings extends StorageSettings {
   readonly binding: BindingName | undefined;
   readonly alwaysUsesReaders: boolean | undefined;
+  readonly readerThreadsMax: number | undefined;
   readonly clock: ClockKind;
 }
 
@@ -491,14 +493,22 @@ async function open(): Promise<Storage> {
   const isNew = !existsSync(`${settings.path}/CURRENT`);
   const db = await binding.open(settings);
   const clock = createClock(settings.clock);
-  const readers = new ReaderPool({ binding: name, handle: db.handle, clock: settings.clock }, db, clock);
+  const readers = new ReaderPool(
+    { binding: name, handle: db.handle, clock: settings.clock, threadsMax: settings.readerThreadsMax },
+    db,
+    clock,
+  );
   if (settings.alwaysUsesReaders === true) await readers.start();
   return new Storage(db, readers, clock, settings, isNew);
 }
 
 open().then(
   (storage) => {
-    port.on('message', (requests: readonly StorageRequest[]) => storage.handleMessage(requests));
+    const buffers = new BufferCollector(storageGarbageBytes);
+    port.on('message', (requests: readonly StorageRequest[]) => {
+      storage.handleMessage(requests);
+      buffers.check();
+    });
     port.postMessage(null);
   },
   (error: unknown) => {

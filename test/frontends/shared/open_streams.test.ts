@@ -72,13 +72,14 @@ t.test('at the hard limit, the newest large stream ends immediately', async (t) 
 
 t.test('streams yield to the other accounts of the store', async (t) => {
   const store = new MemoryAccount({ bytesMax: 1_000 });
-  const { ended, open, check } = setUp(store);
+  const { streams, ended, open, check } = setUp(store);
   open('first', 40, stalled);
   open('second', 40, stalled);
   await check(stalledChecksMax + 1);
   t.strictSame(ended, []);
   store.add(900);
   open('third', 15, () => null);
+  await t.resolves(streams.waitForMemory(new AbortController().signal), 'a new stream need not wait');
   await check(1);
   t.strictSame(ended, ['first: memory'], 'the pressure begins at half of what they may have');
   open('large', 90, () => null);

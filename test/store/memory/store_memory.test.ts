@@ -35,7 +35,7 @@ t.test('the caches follow the budget, and configured ones take their memory from
 });
 
 t.test('all accounts together stay within the budget, and none starves another', async (t) => {
-  for (const budget of [768 * MiB, GiB, 2 * GiB, 64 * GiB]) {
+  for (const budget of [896 * MiB, GiB, 2 * GiB, 64 * GiB]) {
     for (const names of [shared, shared.toReversed()]) {
       const memory = createStoreMemory(budget);
       for (const name of [...names, 'responses'] as const) memory[name].add(memory[name].freeBytes);
