@@ -50,7 +50,8 @@ export async function checkRollingRestart(t: Test, stage: Stage, names: readonly
     const outlasted = sleep(1.25 * ttlMs);
     for (const server of [...stage.cluster.placements, ...stage.cluster.stores]) {
       await server.restart();
-      await kv.set(`restarted/${server.name}`, true);
+      // This waits until the cluster accepts writes, and leaves no key for the other scenarios to find.
+      await kv.delete('restarted');
     }
     await outlasted;
   };
