@@ -60,6 +60,8 @@ async def test_the_entry_of_another_writer_leaves_the_lease(
         with raises("UNDETERMINED", may_be_applied=True):
             await rewrite
         await kv.put(key, value, ttl=ttl)
+        # A background renewal may have read the rewrite just before, and adopt it during the first of these.
+        await lease._keeper._renew()
         await lease._keeper._renew()
         assert (lease.held, lease._keeper._list_entries()) == (True, [])
     assert await kv.get(key) is not None
