@@ -1,4 +1,5 @@
 import t from 'tap';
+import { must } from '../../../../src/base/assert.js';
 import { connect, type Kv } from '../../../../src/client/kv/kv.js';
 import { leaseUnconfirmedWritesMax } from '../../../../src/client/limits.js';
 import type { Lease } from '../../../../src/client/recipes/locks/lease.js';
@@ -55,7 +56,7 @@ await world.test(t, "a lease does not take another client's entry for its unconf
   t.equal(lease.signal.aborted, false);
   await lease.release();
   const entries = await other.getMany(['replaced', 'permanent', 'new']);
-  t.same(
+  t.strictSame(
     entries.map(({ value }) => value),
     [null, 2, null],
   );
@@ -84,7 +85,7 @@ await world.test(t, 'a replaced entry leaves its lease once the write in flight 
   const end = await applyUnanswered(kv, lease, 'lost');
   await world.pass(0.3 * ttl);
   end(null);
-  t.same(lease.entries, []);
+  t.strictSame(lease.entries, []);
   await world.pass(ttl);
   t.equal(lease.signal.aborted, false);
 });
@@ -92,10 +93,10 @@ await world.test(t, 'a replaced entry leaves its lease once the write in flight 
 await world.test(t, 'a late response to an older write does not replace the newer revision', async (t, kv) => {
   const lease = await kv.lease({ ttl });
   await kv.set('twice', 1, { lease });
-  const [first] = lease.entries;
-  const end = lease.begin([first!.key]);
+  const first = must(lease.entries[0], 'the entry');
+  const end = lease.begin([first.key]);
   await kv.set('twice', 2, { lease });
-  end(first!.revision);
+  end(first.revision);
   await world.pass(2 * ttl);
   t.equal((await kv.get('twice')).value, 2);
 });
@@ -103,7 +104,7 @@ await world.test(t, 'a late response to an older write does not replace the newe
 await world.test(t, 'a lease ends when it cannot remember its unconfirmed writes', async (t, kv) => {
   const lease = await kv.lease({ ttl });
   await kv.set('busy', 1, { lease });
-  const { key } = lease.entries[0]!;
+  const { key } = must(lease.entries[0], 'the entry');
   const fail = (at: number): void => lease.begin([key])(null, new Map([[key.toString('latin1'), String(at)]]));
   for (let at = 0; at < leaseUnconfirmedWritesMax; at++) fail(at);
   await kv.set('busy', 2, { lease });
@@ -129,6 +130,6 @@ await world.test(t, 'a slow transaction with reservations ends no lease and no l
     { timeoutMs: 5 * ttl },
   );
   t.equal(attempts, 3);
-  t.same([lease.signal.aborted, lock.signal.aborted], [false, false]);
+  t.strictSame([lease.signal.aborted, lock.signal.aborted], [false, false]);
   t.equal((await kv.get(['members', 0])).value, 'up');
 });
