@@ -82,7 +82,7 @@ func (s *loadShedder) endIntervalIfDue(now time.Time) {
 }
 
 // shedLimit is Details["limit"] of a call that an overloaded queue has refused, here or in a gateway.
-const shedLimit = "waitingMsMax"
+const shedLimit = "waitingMarginMs"
 
 func shedError() *Error {
 	const message = "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later"

@@ -9,7 +9,7 @@ import { collect, times } from './transactions/support.js';
 
 const world = await SimWorld.start({ splitKeys: ['m'] });
 const timeoutMs = 1_000;
-const refusal = { code: 'CLIENT_OVERLOADED', retryable: true, details: { limit: 'waitingMsMax' } };
+const refusal = { code: 'CLIENT_OVERLOADED', retryable: true, details: { limit: 'waitingMarginMs' } };
 
 function test(
   name: string,
@@ -18,7 +18,7 @@ function test(
 ): void {
   const run = async (t: Test): Promise<void> => {
     await using kv = await connect<number>({ ...world.options(), timeoutMs, ...options });
-    // Virtual time would stand still while callers spin. The delay also keeps the number of calls small.
+    // Virtual time would not advance while callers spin. The delay also keeps the number of calls small.
     const { runtime } = kv;
     runtime.nextTurn = (fn) => void runtime.after(options.inFlightOps === undefined ? 1 : 10, fn);
     await body(t, kv);

@@ -10,7 +10,7 @@ from skerry import _limits as limits
 from skerry._errors import SkerryError, timeout_error
 from skerry._runtime import now
 
-SHED_LIMIT = "waitingMsMax"
+SHED_LIMIT = "waitingMarginMs"
 
 
 def shed_error() -> SkerryError:

@@ -130,7 +130,7 @@ export class LoadShedder {
     this.#retriesExpected = refused.length;
     let error: SkerryError | undefined;
     for (const [at, reject] of refused.entries()) {
-      if (error === undefined || at < limits.refusalErrorsMax) error = overloadedError('waitingMsMax');
+      if (error === undefined || at < limits.refusalErrorsMax) error = overloadedError('waitingMarginMs');
       reject(error);
     }
   }

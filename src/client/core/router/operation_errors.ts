@@ -157,10 +157,13 @@ export function blockedError(): SkerryError {
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details }));
 }
 
-/** The error for a call that is not started, because too many others are queued. */
-export function overloadedError(limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMsMax'): SkerryError {
+/**
+ * The error for a call that is not started, because too many others are queued. Programs may compare the
+ * limit, so that of load shedding keeps its released name `waitingMarginMs`.
+ */
+export function overloadedError(limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs'): SkerryError {
   const message =
-    limit === 'waitingMsMax'
+    limit === 'waitingMarginMs'
       ? 'calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later'
       : 'too many operations are queued in this client; await some of them';
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit } }));
