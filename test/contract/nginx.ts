@@ -41,7 +41,8 @@ export async function startNginx(
   const toServer = ({ mode, listen, target }: ProxiedPort): string =>
     mode === 'tcp'
       ? `server { listen 127.0.0.1:${listen}; proxy_pass 127.0.0.1:${target}; }`
-      : `server { listen 127.0.0.1:${listen} http2 ${tls ? 'ssl' : ''}; ${mode === 'goaway' ? 'keepalive_requests 8;' : ''}
+      : `server { listen 127.0.0.1:${listen} http2 ${tls ? 'ssl' : ''};
+           ${mode === 'goaway' ? 'keepalive_requests 8;' : ''}
            location / { grpc_pass ${tls ? 'grpcs' : 'grpc'}://127.0.0.1:${target}; } }`;
   const servers = (mode: ProxiedPort['mode']): string =>
     ports

@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { Fifo } from '../../../base/fifo.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 import { type ApplyState, nextApplyStates } from './apply_state.js';
@@ -9,9 +10,7 @@ type WaitingState = 'deferred' | 'blocked' | 'throttled';
 /** The only code that changes a group's ApplyState. It keeps the queued groups in order of their arrival. */
 export class ApplyQueue {
   readonly #host: Pick<HostContext, 'runtime' | 'wake'>;
-  /** The groups before `head` have left. Removing each at once would move thousands of others. */
-  #queued: Replica[] = [];
-  #head = 0;
+  readonly #queued = new Fifo<Replica>();
   /** The groups that have entered each state since its last release(). Some may have left it again. */
   readonly #entered: Record<WaitingState, Replica[]> = { deferred: [], blocked: [], throttled: [] };
 
@@ -21,7 +20,7 @@ export class ApplyQueue {
 
   /** The group that has been queued for the longest time. */
   peek(): Replica | undefined {
-    return this.#queued[this.#head];
+    return this.#queued.first;
   }
 
   move(peer: Replica, to: ApplyState): void {
@@ -46,9 +45,7 @@ export class ApplyQueue {
 
   #dequeue(peer: Replica): void {
     assert(this.peek() === peer, 'groups leave the queue in order');
-    if (2 * ++this.#head < this.#queued.length) return;
-    this.#queued = this.#queued.slice(this.#head);
-    this.#head = 0;
+    this.#queued.shift();
   }
 }
 
