@@ -7,9 +7,14 @@ export interface Patch {
   readonly replace: string;
 }
 
-interface Counter extends Omit<Patch, 'replace'> {
+interface InitialValue extends Omit<Patch, 'replace'> {
   /** The default adds the start to the initial value at the end of `find`. `$start` stands for the start. */
   readonly replace?: string;
+}
+
+interface Counter extends InitialValue {
+  /** The other places that know the initial value. */
+  readonly copies?: readonly InitialValue[];
   /** About how far a short run advances the counter. It starts up to this far below a boundary. */
   readonly reach: number;
   readonly boundaries?: readonly number[];
@@ -37,7 +42,13 @@ const counters: Readonly<Record<string, Counter>> = {
   readRound: { file: 'src/raft/reads/read_rounds.js', find: '    round = 0', reach: 30 },
   envelopeSequence: { file: 'src/consensus/host/turn/outbox.js', find: '#sequence = 0', reach: 1_000 },
   forwardId: { file: 'src/consensus/host/turn/forwarding.js', find: '#nextId = 1', reach: 5 },
-  logSequence: { file: 'src/consensus/log/opening/recovery.js', find: 'nextSequence: 1', reach: 500 },
+  logSequence: {
+    file: 'src/consensus/log/opening/recovery.js',
+    find: 'nextSequence: 1',
+    // A log that is reopened before its first batch would otherwise go back, and be refused as a copy.
+    copies: [{ file: 'src/consensus/log/opening/log_scan.js', find: 'first.sequence === 1 ? 1' }],
+    reach: 500,
+  },
   commandId: { file: 'placement/operators/controller.js', find: '#lastCommandId = 0', reach: 10 },
   raftIndex: {
     file: 'store/shard/replica_records.js',
@@ -89,11 +100,13 @@ const counters: Readonly<Record<string, Counter>> = {
 };
 
 /** Makes each counter begin at its entry in `simulated.starts` (instruments.ts). */
-export const counterPatches: readonly Patch[] = Object.entries(counters).map(([name, { file, find, replace }]) => ({
-  file,
-  find,
-  replace: (replace ?? `${find} + $start`).replaceAll('$start', `(simulated.starts.${name} ?? 0)`),
-}));
+export const counterPatches: readonly Patch[] = Object.entries(counters).flatMap(([name, counter]) =>
+  [counter, ...(counter.copies ?? [])].map(({ file, find, replace }) => ({
+    file,
+    find,
+    replace: (replace ?? `${find} + $start`).replaceAll('$start', `(simulated.starts.${name} ?? 0)`),
+  })),
+);
 
 export function drawStarts(prng: Prng): Record<string, number> {
   const share = prng.chance(0.3) ? 0 : 0.6;
