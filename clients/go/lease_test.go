@@ -78,3 +78,32 @@ func TestLeaseLeavesAnEntryThatAnotherClientHasWritten(t *testing.T) {
 		check(t, lease.Context().Err())
 	}
 }
+
+func TestLeaseKeepsAnEntryWhoseRewriteIsAppliedAfterALaterOne(t *testing.T) {
+	cluster, lease, interrupt := startRewrite(t)
+	interrupt()
+	later := start(func() error {
+		_, err := lease.client.Put(t.Context(), "a", []byte("later"), WithLease(lease))
+		return err
+	})
+	cluster.nextOp().succeed()
+	check(t, receive(t, later))
+	expect(t, cluster.renew(lease, 0), 7)
+	cluster.respondWithEntry("new", 1)
+	expect(t, cluster.renew(lease), 9)
+}
+
+func TestLeaseIsNeverSilentlyIgnored(t *testing.T) {
+	lease := &Lease{ttl: time.Minute}
+	for reason, options := range map[string][]WriteOption{
+		"CONTRADICTORY": {WithLease(lease), TTL(time.Hour)},
+		"MISSING":       {WithLease(nil)},
+	} {
+		_, err := collectExpiry(options)
+		expect(t, err.(*Error).Details["reason"], reason)
+	}
+	// A default TTL may precede the lease.
+	e, err := collectExpiry([]WriteOption{TTL(time.Hour), WithLease(lease)})
+	check(t, err)
+	expect(t, e, expiry{ttlMs: 60_000, lease: lease})
+}

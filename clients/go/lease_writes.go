@@ -30,6 +30,15 @@ type rewrites struct {
 	unconfirmed map[fingerprint]time.Time
 }
 
+// supersede forgets the unconfirmed writes that a successful one, sent at this time, has replaced. A store may still
+// be working on those that failed shortly before, so they are kept unless they crowd out new ones.
+func (r *rewrites) supersede(sentAt time.Time) {
+	if len(r.unconfirmed) <= leaseUnconfirmedWritesMax/2 {
+		sentAt = sentAt.Add(-attemptTimeoutMax)
+	}
+	maps.DeleteFunc(r.unconfirmed, func(_ fingerprint, failedAt time.Time) bool { return !failedAt.After(sentAt) })
+}
+
 // endWrite takes the revision of a write, or 0 and its error.
 type endWrite func(Revision, error)
 
@@ -98,7 +107,7 @@ func (l *Lease) retainLocked(values map[string]Value, revision Revision, sentAt 
 		if l.entries[key].revision < written.revision {
 			l.entries[key] = written
 		}
-		maps.DeleteFunc(l.rewrites[key].unconfirmed, func(_ fingerprint, failedAt time.Time) bool { return !failedAt.After(sentAt) })
+		l.rewrites[key].supersede(sentAt)
 	}
 	l.shortenLocked(written.safeUntil)
 	// The response was slow, so a renewal is already due.

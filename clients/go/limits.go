@@ -19,7 +19,7 @@ const (
 	lockTTLMin      = time.Second
 	lockTTLMax      = 24 * time.Hour
 	leaseEntriesMax = 10_000
-	// A lease ends once this many different values of one key were written with an unknown outcome in a row.
+	// A lease ends once this many different values of one key were written with an unknown outcome lately.
 	leaseUnconfirmedWritesMax = 1000
 	// requestKeysMax bounds one request of a multi-get, and requestWritesMax one request of a transaction.
 	requestKeysMax   = 10_000

@@ -102,6 +102,7 @@ type WriteOption struct {
 	ttl           time.Duration
 	keepsExisting bool
 	hasNoTTL      bool
+	hasLease      bool
 	lease         *Lease
 }
 
@@ -116,7 +117,7 @@ func KeepTTL() WriteOption { return WriteOption{keepsExisting: true, hasNoTTL: t
 func InitialTTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl, keepsExisting: true} }
 
 // WithLease makes the entry live for as long as the lease. A later write without it detaches the entry.
-func WithLease(lease *Lease) WriteOption { return WriteOption{ttl: lease.ttl, lease: lease} }
+func WithLease(lease *Lease) WriteOption { return WriteOption{hasLease: true, lease: lease} }
 
 type expiry struct {
 	ttlMs         uint64
@@ -126,6 +127,14 @@ type expiry struct {
 
 func collectExpiry(options []WriteOption) (e expiry, _ error) {
 	for _, option := range options {
+		switch {
+		case option.hasLease && option.lease == nil:
+			return e, invalidArgument("lease", "MISSING", "the lease is nil: check the error of Client.Lease")
+		case option.hasLease:
+			option.ttl = option.lease.ttl
+		case e.lease != nil:
+			return e, invalidArgument("lease", "CONTRADICTORY", "the lease sets the expiry: remove the option after WithLease")
+		}
 		if option.ttl < time.Millisecond && !option.hasNoTTL {
 			return e, invalidArgument("ttl", "OUT_OF_RANGE", "the TTL is %v, and must be at least 1ms", option.ttl)
 		}

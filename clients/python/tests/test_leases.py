@@ -65,3 +65,19 @@ async def test_the_entry_of_another_writer_leaves_the_lease(
         await lease._keeper._renew()
         assert (lease.held, lease._keeper._list_entries()) == (True, [])
     assert await kv.get(key) is not None
+
+
+async def test_a_rewrite_that_is_applied_after_a_later_one_stays_in_its_lease(
+    kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with kv.lease(600) as lease:
+        rewrite, response = await start_rewrite(kv, lease, "overtaken", monkeypatch)
+        response.set_exception(skerry.SkerryError("UNDETERMINED", "no response", may_be_applied=True))
+        with raises("UNDETERMINED", may_be_applied=True):
+            await rewrite
+        await kv.put("overtaken", "later", lease=lease)
+        # The stores see no difference between this and the late arrival of the first rewrite.
+        revision = await kv.put("overtaken", "new", ttl=600)
+        await lease._keeper._renew()
+        await eventually(lambda: [one.revision for one in lease._keeper._list_entries()] == [revision])
+    assert await kv.get("overtaken") is None

@@ -11,8 +11,10 @@ LONG_STREAMS_MAX = 9900
 REQUEST_KEYS_MAX = 10_000
 REQUEST_WRITES_MAX = 1000
 LEASE_ENTRIES_MAX = 10_000
-# A lease ends once this many different values of one key were written with an unknown outcome in a row.
+# A lease ends once this many different values of one key were written with an unknown outcome lately.
 LEASE_UNCONFIRMED_WRITES_MAX = 1000
+# The longest time for which a store works on one attempt.
+STORE_ATTEMPT_MAX = 60.0
 CONCURRENCY_MAX = 10_000
 VISIBILITY_TIMEOUT_MIN = 1.0
 # The characters of a handler's error that are stored with its message.

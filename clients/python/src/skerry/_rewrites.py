@@ -2,6 +2,7 @@
 
 import hashlib
 
+from skerry import _limits as limits
 from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import now
 
@@ -22,7 +23,12 @@ class Rewrites:
         self.unconfirmed[_to_fingerprint(data, tag)] = now()
 
     def supersede(self, sent_at: float) -> None:
-        """A write that was sent at this time has succeeded, and has replaced those that failed before."""
+        """A write that was sent at this time has succeeded, and has replaced those that failed before.
+
+        A store may still be working on the latest of them, so they are kept unless they crowd out new ones.
+        """
+        if len(self.unconfirmed) <= limits.LEASE_UNCONFIRMED_WRITES_MAX // 2:
+            sent_at -= limits.STORE_ATTEMPT_MAX
         self.unconfirmed = {value: at for value, at in self.unconfirmed.items() if at > sent_at}
 
     def may_have_written(self, entry: pb.Entry) -> bool:

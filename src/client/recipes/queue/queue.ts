@@ -123,7 +123,8 @@ export class Queue<T = unknown> {
       ...this.toConsumerSettings(options),
       handle: async (stored, id, signal) => {
         try {
-          await handler({ ...toEnvelope(stored, id), value: this.#scope.values.decode(stored) as T, signal });
+          const value = this.#scope.values.decode(stored) as T;
+          rejectGenerator(await handler({ ...toEnvelope(stored, id), value, signal }), 'handler');
         } catch (error) {
           notify(error, id.toString('hex'));
           throw error;

@@ -164,6 +164,16 @@ t.test('a generator function is rejected as a callback or a handler, because it 
   const error = { code: 'INVALID_ARGUMENT', message: /must not be a generator function/ };
   await assertRejects(t, kv.transaction(body), error);
   assertThrows(t, () => kv.queue('jobs').consume(body), error);
+
+  const queue = kv.queue('wrapped');
+  await queue.enqueue(1);
+  let onError: (error: unknown) => void = () => undefined;
+  const failure = new Promise((_, reject) => (onError = reject));
+  const consumer = queue.consume(() => body(), { onError });
+  await assertRejects(t, failure, error);
+  await consumer.stop();
+  t.equal(await queue.count(), 1, 'the message of a wrapped generator is not acknowledged');
+  await queue.clear();
 });
 
 t.test('when one branch of Promise.all() fails, the writes of the other are not applied', async (t) => {
