@@ -7,13 +7,13 @@ import type { EntryPointName } from '../entry_points.js';
 import type { Venue } from '../stage.js';
 
 /** Each transaction holds the key for `pauseMs`, so they arrive three times too fast for any machine. */
-const pauseMs = 90;
+const pauseMs = 45;
 const gapMs = pauseMs / 3;
 const timeoutMs = 10_000;
 /** By then a queue that sheds nothing is longer than the timeout. */
 const steadyFromMs = 6_000;
 const durationMs = 9_000;
-const ttlMs = 8_000;
+const ttlMs = 5_000;
 const typedErrors = ['CLIENT_OVERLOADED', 'SERVER_BUSY', 'DEADLINE_EXCEEDED', 'UNDETERMINED'];
 
 export async function checkOverload(t: Test, stage: Venue, names: readonly EntryPointName[]): Promise<void> {

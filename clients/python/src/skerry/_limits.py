@@ -115,9 +115,10 @@ WATCHED_KEYS_MAX = 2_000_000
 
 LOCK_TTL_DEFAULT = 15.0
 LOCK_TTL_MIN = 1.0
-# A lock is confirmed after this share of its TTL. It moves to another store if a response takes as long.
+# A lock is confirmed after this share of its TTL.
 LOCK_CONFIRM_SHARE = 1 / 8
-LOCK_CONFIRM_TIMEOUT_MIN = 0.25
+# It moves to another store if a response takes this share. A healthy store may wait for a tenth of the TTL.
+LOCK_CONFIRM_TIMEOUT_SHARE = 1 / 4
 # How long the client tries to release a lock, a lease or a message before it leaves it to expire.
 LOCK_RELEASE_TIMEOUT = 3.0
 

@@ -117,18 +117,19 @@ class Tenure:
 
     async def _hold_at(self, store: Store) -> None:
         """Acquires or resumes the lock, and returns once it is released."""
-        interval = self._request.ttl_ms / 1000 * limits.LOCK_CONFIRM_SHARE
+        ttl = self._request.ttl_ms / 1000
+        interval = ttl * limits.LOCK_CONFIRM_SHARE
         stream, token = Duplex(self._gateway, store, "Lock", LockResponse, is_urgent=self.acquired.done()), 0
         try:
             # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
             interruptions = [] if self.acquired.done() else [self._released]
             token = (await stream.send(LockRequest(acquire=self._request), self._valid_until, *interruptions)).token
             # The first confirmation may take longer, or a lock would keep moving between slow stores.
-            timeout = max(interval, limits.CONNECT_TIMEOUT)
+            timeout = max(ttl * limits.LOCK_CONFIRM_TIMEOUT_SHARE, limits.CONNECT_TIMEOUT)
             while not self._released.done():
                 sent_at = now()
                 response = await stream.send(LockRequest(confirm=True), min(self._valid_until, sent_at + timeout))
-                timeout = max(interval, limits.LOCK_CONFIRM_TIMEOUT_MIN)
+                timeout = ttl * limits.LOCK_CONFIRM_TIMEOUT_SHARE
                 self._extend(token, sent_at + response.valid_for_ms / 1000)
                 await wait_until(min(self._valid_until, sent_at + interval), self._released, stream.ended)
                 if stream.ended.done():
