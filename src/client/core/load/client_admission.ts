@@ -47,7 +47,7 @@ export class ClientAdmission<T extends Admitted> {
     return this.#window.ops + this.#parked;
   }
 
-  /** The operations in flight of transactions that have had their first response. */
+  /** The operations in flight of transactions that have had their first response, or are committing. */
   get continued(): number {
     return this.#continued;
   }
@@ -125,7 +125,7 @@ export class ClientAdmission<T extends Admitted> {
   /** Admits an item unconditionally, because it is a part of one that was already admitted. */
   add(item: T): void {
     item.admitted = true;
-    if (item.lane === 'continued') this.#continued++;
+    if (continuesTransaction(item)) this.#continued++;
     this.#window.enter();
     this.#bytes += item.bytes;
   }
@@ -152,7 +152,7 @@ export class ClientAdmission<T extends Admitted> {
   leave(item: T): void {
     if (item.admitted) {
       item.admitted = false;
-      if (item.lane === 'continued') this.#continued--;
+      if (continuesTransaction(item)) this.#continued--;
       if (item.parked) this.#parked--;
       else this.#window.leave();
       item.parked = false;
@@ -185,4 +185,8 @@ export class ClientAdmission<T extends Admitted> {
   #fitsIntoWindow(item: T): boolean {
     return this.#window.hasCapacity && this.#bytes + item.bytes <= this.#bytesMax;
   }
+}
+
+function continuesTransaction({ lane }: Admitted): boolean {
+  return lane === 'continued' || lane === 'noWait' || lane === 'commit';
 }

@@ -51,10 +51,14 @@ export class LoadControl {
   }
 
   /** Whether a new call may join the queue of operations. */
-  admits(timeoutMs: number, { waiting, inFlight }: Backlog): boolean {
+  admits(timeoutMs: number, { waiting, inFlight, continued }: Backlog): boolean {
+    // The window bounds the latency of one request, but a transaction makes several. The requests beyond the
+    // calls that finish within half of the target therefore count as waiting.
+    const runningMax = Math.max(2 * inFlightOpsMin, (this.shedder.servedPerMs * serviceTargetMs) / 2);
+    const excess = continued > inFlightOpsMin ? Math.max(0, this.window.ops - runningMax) : 0;
     // While the window is still large, the queue forms at the stores.
-    const isCongested = waiting >= waitingOpsMin || !this.window.isUncongested;
-    return !isCongested || this.shedder.admits(timeoutMs, waiting, inFlight);
+    const isCongested = waiting + excess >= waitingOpsMin || !this.window.isUncongested;
+    return !isCongested || this.shedder.admits(timeoutMs, waiting + excess, inFlight - excess);
   }
 
   /** Returns an error if the operation has less time left than a response takes, or else null. */

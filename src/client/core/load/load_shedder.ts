@@ -33,8 +33,10 @@ export class LoadShedder {
   #unserved = 0;
   #high = 0;
   #earlierHigh = 0;
-  #lastArrivalMs = -Infinity;
+  /** When a call last arrived or was refused. */
+  #lastActiveMs = -Infinity;
   #intervalStartMs = -Infinity;
+  #hasArrivalInInterval = false;
   #servedInInterval = 0;
   #droppedInInterval = 0;
   #servedPerMs = 0;
@@ -53,6 +55,10 @@ export class LoadShedder {
     this.#waitingMin = waitingMin;
   }
 
+  get servedPerMs(): number {
+    return this.#servedPerMs;
+  }
+
   /**
    * Returns false if refuse() must be called for a new call. `waiting` calls are queued, and `running` ones
    * have left the queue. It may be asked twice for a call, and need not be asked while nothing is congested.
@@ -66,12 +72,13 @@ export class LoadShedder {
     // The queue hardly changes during a turn, and even reading the clock would double the cost of a refusal.
     if (timeoutMs <= this.#refusedTimeoutMs) return false;
     const nowMs = this.#runtime.nowMs();
-    if (nowMs - this.#lastArrivalMs > limits.overloadGapMs) {
+    if (nowMs - this.#lastActiveMs > limits.overloadGapMs) {
       // The high of an earlier load would hide the growth of this one.
       this.#dropped = this.#high = this.#earlierHigh = 0;
       this.#growthMs = null;
     }
-    this.#lastArrivalMs = nowMs;
+    this.#lastActiveMs = nowMs;
+    this.#hasArrivalInInterval = true;
     this.#unserved = waiting + running + this.#dropped;
     if (this.#unserved > this.#high) this.#high = this.#unserved;
     const isFull = this.#isOverloaded(timeoutMs, waiting) && waiting > this.#servedPerMs * allowedWaitMs(timeoutMs);
@@ -92,7 +99,10 @@ export class LoadShedder {
     if (this.#refused.push(reject) > 1) return;
     this.#runtime.nextTurn(() => this.#deliverRefusals());
     // The promise callbacks of the refused callers run between the two.
-    this.#runtime.nextTurn(() => (this.#retriesExpected = 0));
+    this.#runtime.nextTurn(() => {
+      this.#retriesExpected = 0;
+      this.#lastActiveMs = this.#runtime.nowMs();
+    });
   }
 
   recordServed(): void {
@@ -124,7 +134,7 @@ export class LoadShedder {
   #deliverRefusals(): void {
     const refused = this.#refused;
     this.#refused = [];
-    if (this.#refusedTimeoutMs > -Infinity) this.#lastArrivalMs = this.#runtime.nowMs();
+    this.#lastActiveMs = this.#runtime.nowMs();
     this.#refusedTimeoutMs = -Infinity;
     this.#countDrops(refused.length);
     this.#retriesExpected = refused.length;
@@ -141,19 +151,22 @@ export class LoadShedder {
     if (elapsedMs < limits.overloadIntervalMs) return;
     const kept = 0.5 ** (elapsedMs / limits.serviceRateHalfLifeMs);
     this.#servedPerMs = kept * this.#servedPerMs + ((1 - kept) * this.#servedInInterval) / elapsedMs;
+    // No call can arrive while the process drops a large backlog, which must not end the overload.
+    const calmMs = this.#hasArrivalInInterval ? elapsedMs : limits.overloadIntervalMs;
     if (this.#high - this.#earlierHigh > this.#servedInInterval * limits.overloadGrowthShareMin) {
       // A long interval may be a stall, but also a process whose callers leave it no time to read responses.
       const addedMs = this.#calmMs + Math.min(elapsedMs, limits.overloadGapMs);
       this.#growthIntervals = this.#growthMs === null ? 1 : this.#growthIntervals + 1;
       this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + addedMs;
       this.#calmMs = 0;
-    } else if (this.#growthMs !== null && (this.#calmMs += elapsedMs) > limits.overloadGapMs) {
+    } else if (this.#growthMs !== null && (this.#calmMs += calmMs) > limits.overloadGapMs) {
       this.#growthMs = null;
       this.#high = Math.max(0, this.#high - this.#dropped);
       this.#dropped = 0;
     }
     this.#earlierHigh = this.#high;
     this.#intervalStartMs = nowMs;
+    this.#hasArrivalInInterval = false;
     this.#servedInInterval = this.#droppedInInterval = 0;
   }
 }

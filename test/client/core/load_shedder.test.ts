@@ -1,0 +1,54 @@
+import t from 'tap';
+import { LoadControl } from '../../../src/client/core/load/load_control.js';
+
+const timeoutMs = 10_000;
+
+/** A client that serves 1,000 calls per second, and whose clock and event loop the test drives. */
+function createLoad() {
+  let nowMs = 0;
+  const ticks: (() => void)[] = [];
+  const load = new LoadControl(4_096, { nowMs: () => nowMs, nextTurn: (fn) => void ticks.push(fn) });
+  const stall = (ms: number): void => void (nowMs += ms);
+  const serve = (): void => {
+    for (let at = 0; at < 100; at++) {
+      stall(1);
+      load.shedder.recordServed();
+    }
+    for (const tick of ticks.splice(0)) tick();
+  };
+  const admits = (waiting: number, continued = 0): boolean => {
+    const isAdmitted = load.admits(timeoutMs, { waiting, continued, inFlight: load.window.ops });
+    if (!isAdmitted) load.shedder.refuse(() => undefined);
+    return isAdmitted;
+  };
+  return { load, stall, serve, admits };
+}
+
+void t.test('an overload outlasts the time that the process needs to drop its backlog', (t) => {
+  const { load, stall, serve, admits } = createLoad();
+  for (let waiting = 1_000; admits(waiting); waiting += 1_000) serve();
+  serve();
+  load.shedder.refuse(() => stall(1_500));
+  stall(1_500);
+  serve();
+  t.equal(admits(1_000), false);
+  serve();
+  stall(1_500);
+  t.equal(admits(1_000), true, 'it ends when the callers pause');
+  t.end();
+});
+
+void t.test('transactions that queue at the stores count as waiting', (t) => {
+  const findRefusal = (areTransactions: boolean): boolean => {
+    const { load, serve, admits } = createLoad();
+    while (load.window.ops < 4_000) {
+      for (let at = 0; at < 100; at++) load.window.enter();
+      if (!admits(0, areTransactions ? load.window.ops : 0)) return true;
+      serve();
+    }
+    return false;
+  };
+  t.equal(findRefusal(true), true);
+  t.equal(findRefusal(false), false, 'single operations may be waiting for one frozen store');
+  t.end();
+});
