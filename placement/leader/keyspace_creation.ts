@@ -7,7 +7,7 @@ import { CreateKeyspaceRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { placeInSteps } from '../planning/initial_placement.js';
 import { distinctHosts, distinctValues } from '../planning/isolation.js';
-import { chooseReplicaCount } from './growth.js';
+import { chooseReplicaCount, selectSingleCopyStores } from './growth.js';
 import type { LeaderWork } from './leader_work.js';
 import {
   keyspacesMax,
@@ -249,7 +249,7 @@ function* planShards(work: LeaderWork, spec: KeyspaceSpec): Steps<ShardPlan[]> {
   for (const [rules, group] of groups) {
     const range = resolved.distinct.get(rules);
     try {
-      const storeIds = yield* placeGroup(work, name + (range?.start ?? ''), group.length, rules);
+      const storeIds = yield* placeGroup(work, name + (range?.start ?? ''), group.length, rules, spec.hasPolicy);
       group.forEach((at, i) => (placed[at] = storeIds[i] ?? []));
     } catch (error) {
       throw nameRangeIn(error, range);
@@ -268,10 +268,17 @@ export function nameRangeIn(error: unknown, range: HexSpan | undefined): unknown
   return error instanceof TypedFailure && range !== undefined ? error.about(nameRange(toKeySpan(range))) : error;
 }
 
-function* placeGroup(work: LeaderWork, seed: string, shards: number, rules: PlacementRules): Steps<number[][]> {
-  const loads = [...storeLoads(work.view, work.planner.table).values()].filter(
+function* placeGroup(
+  work: LeaderWork,
+  seed: string,
+  shards: number,
+  rules: PlacementRules,
+  hasPolicy: boolean,
+): Steps<number[][]> {
+  const ready = [...storeLoads(work.view, work.planner.table).values()].filter(
     (load) => load.acceptsReplicas && hasLabels(load.store, rules.votersOn),
   );
+  const loads = rules.voters === 1 && !hasPolicy ? selectSingleCopyStores(work.view.state, ready) : ready;
   const stores = loads.map((load) => load.store);
   const placed = yield* placeInSteps({ seed, shards, rules, loads });
   const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);

@@ -46,6 +46,7 @@ export type BlockingReason =
 /** Why a store cannot accept a replica of a shard. */
 const rejectionTexts = {
   holdsReplica: 'already holds a replica',
+  growing: 'must wait until the growing cluster has three copies of the shard',
   sharesHost: 'shares its host with another replica',
   sharesMachine: 'shares its machine with another replica',
   labels: 'lacks a label that the policy requires',

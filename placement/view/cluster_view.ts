@@ -8,6 +8,7 @@ import {
   hotShardShare,
   hotShardOpsMin,
   reconnectGraceMs,
+  replicaCountDefault,
 } from '../limits.js';
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import { ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_policy.js';
@@ -22,6 +23,7 @@ import { IdMap } from '../state/id_map.js';
 import { readSlowMarks } from '../state/slow_marks.js';
 import type { ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
+import { readGrowthPhase } from '../state/growth_phase.js';
 import { StoreUsage, type Usage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
 import { FlappingStores } from './flapping_stores.js';
@@ -484,6 +486,13 @@ export class ClusterView {
   acceptsReplicas({ storeId, state }: StoreRecord): boolean {
     if (state !== 'up' || !this.isPresent(storeId)) return false;
     return this.report(storeId)?.diskFull !== true && !this.links.isUnreachable(storeId);
+  }
+
+  /** Whether a growing cluster has yet to replicate the shard. Its replicas stay where they are until then. */
+  awaitsCopies(shard: ShardRecord): boolean {
+    const copies = shard.replicas.length;
+    const phase = copies < replicaCountDefault ? readGrowthPhase(this.state) : undefined;
+    return phase === 'single' || (phase === 'replicated' && copies < this.effectiveRules(shard).voters);
   }
 
   /** Whether the shard's leader can send a new replica to the store, as far as the stores have reported. */

@@ -169,7 +169,7 @@ function mayMove(context: PlanningContext, shard: ShardRecord, source: StoreLoad
   return locationRejection(context, shard, source, target) === null;
 }
 
-/** Returns the host, label or zone constraint that forbids the move, or null if there is none. */
+/** Returns the constraint that forbids the move, or null if there is none. */
 export function locationRejection(
   { view }: Pick<PlanningContext, 'view'>,
   shard: ShardRecord,
@@ -177,6 +177,7 @@ export function locationRejection(
   target: StoreLoad,
 ): RejectionKind | null {
   if (replicaOn(shard, target.store.storeId) !== undefined) return 'holdsReplica';
+  if (view.awaitsCopies(shard)) return 'growing';
   const { rules, boundary } = view.policyOf(shard);
   if (boundary !== undefined) return 'unsplit';
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
