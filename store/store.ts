@@ -15,6 +15,7 @@ import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
 import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
 import { RepairPreparation } from './clock/repair_preparation.js';
 import { TimeRepair } from './clock/time_repair.js';
+import { WallFollower } from './clock/wall_follower.js';
 import { entryAddsData } from './shard/adds_data.js';
 import { Checksums } from './shard/checksums.js';
 import { SessionSweeper } from './shard/session_sweeper.js';
@@ -66,6 +67,7 @@ export class Store {
   /** The store's runtime, with the cluster time as its wall clock. */
   readonly clusterRuntime: Runtime;
   readonly timeRepair: TimeRepair;
+  readonly #wallFollower: WallFollower;
   readonly #repairs: RepairPreparation;
   readonly #parts: StoreParts;
   readonly #reports: ShardReports;
@@ -168,6 +170,7 @@ export class Store {
     this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
     this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
+    this.#wallFollower = new WallFollower({ ...parts, clock, replicas, fatal });
     const recovery = new ReplicaRecovery({ ...parts, replicas, multi });
     this.session = new PlacementSession({
       ...parts,
@@ -223,7 +226,10 @@ export class Store {
       measured: (shardId, size) => this.#reports.setQuotaSize(shardId, size),
     });
     this.#timers = [
-      runtime.every(clockCheckMs, () => this.clock.tick()),
+      runtime.every(clockCheckMs, () => {
+        this.clock.tick();
+        this.#wallFollower.check();
+      }),
       runtime.every(linkCheckMs, () => this.#links.check()),
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
       runtime.every(staleReplicaMs / 4, () => this.#staleReplicas.check()),
@@ -285,7 +291,9 @@ export class Store {
     const swept = this.expiry.stop();
     const trimmed = this.logRetention.stop();
     const saved = this.#restored.stop();
+    const stepped = this.#wallFollower.stop();
     await this.multi.close();
+    await stepped;
     await swept;
     await trimmed;
     await saved;

@@ -13,6 +13,8 @@
  * A starting store whose wall clock is outvoted sets its trusted clock to the cluster time. Otherwise a
  * rolling restart would turn a jump that every store ignored into the time of the majority.
  *
+ * A store without peers has nothing to confirm a jump, so it follows its wall clock (wall_follower.ts).
+ *
  * Limitation: if a majority restarts together with wrong clocks, the cluster time steps to that time.
  */
 import { must } from '../../src/base/assert.js';
@@ -25,6 +27,7 @@ import {
   clockQuorumWaitMs,
   echoAgeMsMax,
   sampleRoundTripMsMax,
+  slewDistanceMsMax,
   slewRate,
   wrongClocksAssumedMax,
 } from './limits.js';
@@ -51,6 +54,8 @@ export class ClusterClock implements ClockExchange {
   readonly trusted: TrustedClock;
   /** The highest revision of this store's replicas, as of the last scan. */
   highestRevision = 0;
+  /** True while a step is being prepared, even if the wall clock has returned meanwhile. */
+  isStepping = false;
   readonly #otherStoreIds: () => readonly number[] | null;
   readonly #startedMs: number;
   /** By store id. The value is null for a store of cluster version 1, which sends no samples. */
@@ -63,6 +68,7 @@ export class ClusterClock implements ClockExchange {
   #isConfirmed = false;
   /** True until the wall clock from which this store started has been compared with the cluster time. */
   #isStarting = true;
+  #isAlone = false;
   #highestPeerRevision = 0;
   #markVerified: () => void = () => undefined;
   /** Resolves when the clock is verified for the first time. */
@@ -96,6 +102,21 @@ export class ClusterClock implements ClockExchange {
   get wallErrorMs(): number {
     const { offsetMs, deviationMs } = this.trusted;
     return offsetMs + deviationMs - (this.#offsetMs ?? offsetMs);
+  }
+
+  /** The step with which a store without peers must follow its wall clock, or 0 if slewing is enough. */
+  findDueStepMs(): number {
+    if (!this.#isAlone) return 0;
+    // Reading the clock notices a new jump.
+    this.trusted.elapsedMs();
+    const { deviationMs } = this.trusted;
+    // A step back leaves the shards ahead, which slewing avoids.
+    return deviationMs > clockProblemMs || deviationMs < -slewDistanceMsMax ? Math.round(deviationMs) : 0;
+  }
+
+  step(byMs: number): void {
+    this.trusted.stepTo(this.trusted.offsetMs + byMs);
+    this.update();
   }
 
   /** The highest revision of any store, according to the samples that this store has received. */
@@ -200,6 +221,7 @@ export class ClusterClock implements ClockExchange {
 
   #computeOffset(): void {
     const listed = this.#otherStoreIds();
+    this.#isAlone = listed?.length === 0 && this.#peers.size === 0;
     const knownClocks = [...this.#peers.values()].filter((peer) => peer !== null);
     const silentCount = (listed ?? []).filter((storeId) => !this.#peers.has(storeId)).length;
     const offsets = [this.trusted.offsetMs, ...knownClocks.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
@@ -250,10 +272,11 @@ function toWireMs(timeMs: number): number {
 }
 
 /** A runtime whose wall clock is the cluster time, for code that computes or compares expiry times. */
-export function withClusterTime(runtime: Runtime, clock: Pick<ClusterClock, 'nowMs'>): Runtime {
+export function withClusterTime(runtime: Runtime, clock: Pick<ClusterClock, 'nowMs' | 'findDueStepMs'>): Runtime {
   return {
     nowMs: () => runtime.nowMs(),
-    wallMs: () => clock.nowMs(),
+    // An expiry that is computed just before a step must outlast that step.
+    wallMs: () => clock.nowMs() + Math.max(0, clock.findDueStepMs()),
     nextTurn: (fn) => runtime.nextTurn(fn),
     after: (delayMs, fn) => runtime.after(delayMs, fn),
     every: (periodMs, fn) => runtime.every(periodMs, fn),

@@ -54,3 +54,12 @@ export const concurrentRepairsMax = 4;
  * replicas must use the same value.
  */
 export const repairRewriteBytesMax = 64 * 1024 * 1024;
+/**
+ * How long a store without peers tries to extend a shard's locks before it steps its clock anyway, in
+ * milliseconds. It exceeds an election, and the time for which a transaction can hold a key.
+ */
+export const lockExtensionMsMax = 8_000;
+/** The rows of the TTL index that one page of the search for locks reads. */
+export const lockSearchRowsMax = 1_000;
+/** The locks that one write extends. */
+export const extendedLocksPerWriteMax = 32;

@@ -18,6 +18,8 @@ export function checkTime(clock: ClusterClock, machine: ShardStateMachine, write
     if (!clock.isVerified) {
       if (mutation.kind === 'set' && isQueueNotification(mutation.key, mutation.value)) continue;
       if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > 0) return clockUnverified();
+    } else if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > 0) {
+      if (clock.isStepping || clock.findDueStepMs() > 0) return serverIsBusy('clock_step', clockCheckMs);
     } else if ('expiresAtMs' in mutation && (mutation.expiresAtMs ?? 0) > 0) {
       const aheadMs = machine.aheadMs();
       if (aheadMs <= clockProblemMs) return null;

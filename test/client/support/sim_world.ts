@@ -23,14 +23,24 @@ export class SimWorld {
     keyspace: CreateKeyspaceOptions,
     prepare?: (stores: SimCluster['stores']) => void,
   ): Promise<SimWorld> {
-    const world = new SimWorld();
+    const world = new SimWorld(3);
     prepare?.(world.cluster.stores);
     await world.cluster.begin(keyspace);
     return world;
   }
 
-  private constructor() {
-    const shape = { stores: 3, placements: 1, clockDrift: 0, syncMs: 1 };
+  /** Starts a cluster with one store. */
+  static async startSingle(keyspace: CreateKeyspaceOptions = {}): Promise<SimWorld> {
+    const world = new SimWorld(1);
+    const { machines } = world.cluster;
+    for (const machine of machines) machine.boot();
+    await world.clock.until(() => machines.every(({ state }) => state === 'running'), 'the cluster starts');
+    await world.admin((admin) => admin.createKeyspace(keyspaceName, { ...keyspace, replicas: 1, wait: true }));
+    return world;
+  }
+
+  private constructor(stores: number) {
+    const shape = { stores, placements: 1, clockDrift: 0, syncMs: 1 };
     this.cluster = new SimCluster(this.clock, shape, 1, {
       log: () => undefined,
       unexpected: (error) => {

@@ -1,0 +1,154 @@
+import { scanBytesMax } from '../../src/base/limits.js';
+import { sleep } from '../../src/base/runtime.js';
+import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
+import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
+import { lockTag, waiterTag } from '../../src/net/wire/client_rows.js';
+import type { Mutation } from '../../src/net/wire/kv_codec.js';
+import { readExpiresAtMs } from '../../src/net/wire/row_codec.js';
+import { EngineError } from '../../src/storage/engine.js';
+import {
+  readKeyspaceId,
+  toEncodedKey,
+  ttlIndexEndSecond,
+  ttlIndexRange,
+  ttlKeyToDataKey,
+} from '../../src/storage/keys.js';
+import { nextStart } from '../../src/storage/packed_rows.js';
+import { fetchBytesMax } from '../limits.js';
+import type { Replicas } from '../replicas/replicas.js';
+import { proposeWrite } from '../shard/own_proposals.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { StoreParts } from '../store_parts.js';
+import type { ClusterClock } from './cluster_clock.js';
+import { clockCheckMs, extendedLocksPerWriteMax, lockExtensionMsMax, lockSearchRowsMax } from './limits.js';
+
+interface WallFollowerOptions extends Pick<StoreParts, 'runtime' | 'logger' | 'engine'> {
+  readonly clock: ClusterClock;
+  readonly replicas: Pick<Replicas, 'machines' | 'machine' | 'group' | 'ranges'>;
+  readonly fatal: (error: unknown) => void;
+}
+
+/**
+ * Makes a store without peers follow the jumps of its wall clock. Its next start would adopt that clock
+ * anyway, and would then expire everything that was written under the old time.
+ *
+ * The holder of a lock may be on another machine, and not see the jump. Locks therefore keep their remaining
+ * time (INV-57):
+ *
+ *     jump ─▶ writes with a TTL wait (time_checks.ts) ─▶ extend every lock by the jump ─▶ step the clock
+ */
+export class WallFollower {
+  readonly #options: WallFollowerOptions;
+  /** The expiry that the current step has given to each lock, so that a retry does not extend it again. */
+  readonly #extended = new Map<string, number>();
+  #step: Promise<void> | null = null;
+  #isStopped = false;
+
+  constructor(options: WallFollowerOptions) {
+    this.#options = options;
+  }
+
+  /** Call it every `clockCheckMs`. */
+  check(): void {
+    const stepMs = this.#step === null ? this.#options.clock.findDueStepMs() : 0;
+    if (stepMs === 0) return;
+    this.#step = this.#follow(stepMs)
+      .catch(this.#options.fatal)
+      .finally(() => (this.#step = null));
+  }
+
+  /** Resolves when it no longer uses the engine. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#step;
+  }
+
+  async #follow(stepMs: number): Promise<void> {
+    const { clock, runtime, logger } = this.#options;
+    const { generation } = clock.trusted;
+    const deadlineMs = runtime.nowMs() + lockExtensionMsMax;
+    // An administrator may accept the clock meanwhile.
+    const isDue = (): boolean => !this.#isStopped && clock.trusted.generation === generation;
+    clock.isStepping = true;
+    let areLocksKept = stepMs < 0;
+    while (!areLocksKept && isDue() && runtime.nowMs() < deadlineMs) {
+      areLocksKept = await this.#extendAll(stepMs).catch((error: unknown) => {
+        if (!(error instanceof EngineError)) throw error;
+        logger.debug({ err: error }, 'cannot read the locks; retrying');
+        return false;
+      });
+      if (!areLocksKept && isDue()) await sleep(runtime, clockCheckMs);
+    }
+    this.#extended.clear();
+    clock.isStepping = false;
+    if (!isDue()) return;
+    logger.warn({ stepMs, areLocksKept }, 'the wall clock has jumped; following it, because there is no other store');
+    clock.step(stepMs);
+  }
+
+  /** Returns false if it must be repeated. */
+  async #extendAll(stepMs: number): Promise<boolean> {
+    const { engine, replicas } = this.#options;
+    // The locks that are being written must reach the engine before it is searched.
+    const flushed = await Promise.all([...replicas.machines()].map((machine) => this.#write(machine, [])));
+    let isComplete = !flushed.includes(false);
+    const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
+    const limits = { limit: lockSearchRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0, reverse: false };
+    for (let next: Buffer | null = start; next !== null && !this.#isStopped;) {
+      const page = await engine.scan({ start: next, end, ...limits });
+      for (const [machine, keys] of this.#selectLocks(page.rows.map(({ key }) => ttlKeyToDataKey(key)))) {
+        for (let at = 0; at < keys.length; at += extendedLocksPerWriteMax) {
+          if (!(await this.#extend(machine, keys.slice(at, at + extendedLocksPerWriteMax), stepMs))) isComplete = false;
+        }
+      }
+      next = nextStart(page);
+    }
+    return isComplete;
+  }
+
+  /** Returns the keys of locks and of their waiters, by shard. */
+  #selectLocks(keys: readonly Buffer[]): Map<ShardStateMachine, Buffer[]> {
+    const { replicas } = this.#options;
+    const locks = new Map<ShardStateMachine, Buffer[]>();
+    for (const key of keys) {
+      const machine = replicas.machine(replicas.ranges.find(readKeyspaceId(key), toEncodedKey(key))?.shardId ?? 0);
+      if (machine === undefined) continue;
+      const [tag] = machine.shardKeys.userKey(key);
+      if (tag === lockTag || tag === waiterTag) locks.set(machine, [...(locks.get(machine) ?? []), key]);
+    }
+    return locks;
+  }
+
+  async #extend(machine: ShardStateMachine, keys: readonly Buffer[], stepMs: number): Promise<boolean> {
+    // A shard that is ahead after an earlier jump makes only the rest of the step.
+    const byMs = stepMs - machine.aheadMs();
+    if (byMs <= 0) return true;
+    const rows = await readHeads(this.#options, keys, fetchBytesMax);
+    const touches = new Map<string, Mutation>();
+    for (const key of keys) {
+      const name = overlayKey(key);
+      const row = rows.get(name) ?? null;
+      const expiresAtMs = row === null ? 0 : readExpiresAtMs(row);
+      if (expiresAtMs === 0 || expiresAtMs === this.#extended.get(name)) continue;
+      this.#extended.set(name, expiresAtMs + byMs);
+      touches.set(name, {
+        kind: 'touch',
+        key: machine.shardKeys.userKey(key),
+        expireInMs: 0,
+        expiresAtMs: expiresAtMs + byMs,
+      });
+    }
+    return touches.size === 0 || this.#write(machine, [...touches.values()]);
+  }
+
+  /** Returns false if it must be repeated. A standby rejects the write, but grants no locks either. */
+  #write({ shardId }: ShardStateMachine, mutations: readonly Mutation[]): Promise<boolean> {
+    const group = this.#options.replicas.group(shardId);
+    if (group?.isLeader() !== true) return Promise.resolve(false);
+    return new Promise((resolve) =>
+      proposeWrite(group, mutations, (outcome) =>
+        resolve(outcome.status === 'applied' && ['written', 'mirrored'].includes(outcome.result.kind)),
+      ),
+    );
+  }
+}
