@@ -5,6 +5,8 @@ import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
 import { chooseTransferTarget } from '../src/consensus/host/host.js';
 import { MultiRaft } from '../src/consensus/host/multiraft.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
+import { withHoles } from '../src/storage/holed_engine.js';
+import type { RowRange } from '../src/storage/keys.js';
 import { StoreAccess } from './access/store_access.js';
 import { ActivityReports } from './activity/activity_reports.js';
 import { slowRequestMsDefault } from './activity/limits.js';
@@ -40,7 +42,7 @@ import {
   staleReplicaMs,
 } from './limits.js';
 import type { StoreMemory } from './memory/store_memory.js';
-import { loadReplicas } from './replicas/load_replicas.js';
+import { findHoles, listHoles, loadReplicas } from './replicas/load_replicas.js';
 import { MergeDriver } from './replicas/merge_driver.js';
 import { KnownAddresses } from './placement/known_addresses.js';
 import { LinkMonitor } from './placement/link_monitor.js';
@@ -57,6 +59,8 @@ import type { StoreParts } from './store_parts.js';
 /** A running store, independent of the process that hosts it. */
 export class Store {
   readonly replicas: Replicas;
+  /** The lost rows of only copies, which the next start must get as `lostRows` again. */
+  readonly holes: readonly RowRange[];
   readonly kv: KvService;
   readonly memory: StoreMemory;
   readonly multi: MultiRaft<WriteOutcome>;
@@ -86,15 +90,18 @@ export class Store {
   #failed = false;
 
   /** Loads what is on disk. Sends and serves nothing before start(). */
-  static async open(parts: StoreParts): Promise<Store> {
-    const store = new Store(parts);
+  static async open(given: StoreParts): Promise<Store> {
+    const holes = await findHoles(given);
+    const ranges = listHoles(holes);
+    const parts = holes.size === 0 ? given : { ...given, engine: withHoles(given.engine, ranges) };
+    const store = new Store(parts, ranges);
     await store.addresses.load();
     await store.catalog.load();
     await store.replicas.leaderRanks.load();
     await store.replicas.contradictions.load();
     await store.replicas.tombstones.load();
     store.clock.update();
-    await loadReplicas({ ...parts, replicas: store.replicas });
+    await loadReplicas({ ...parts, replicas: store.replicas, holes });
     await store.#restored.load();
     await store.logRetention.load();
     const isNew = store.replicas.machines().next().done === true;
@@ -102,7 +109,8 @@ export class Store {
     return store;
   }
 
-  private constructor(parts: StoreParts) {
+  private constructor(parts: StoreParts, holes: readonly RowRange[]) {
+    this.holes = holes;
     this.#parts = parts;
     this.memory = parts.memory;
     const { runtime, logger } = parts;
@@ -119,7 +127,7 @@ export class Store {
     this.#repairs = new RepairPreparation({
       ...parts,
       retryBlocked: () => this.multi.retryBlocked(),
-      onCorruption: (shardId, replicaId) => this.replicas.reportCorruption(shardId, replicaId),
+      onCorruption: (shardId, replicaId) => this.replicas.stopCorrupt(shardId, replicaId),
       fatal,
     });
     const historyChanged = (shardId: number): void => {

@@ -27,11 +27,13 @@ export interface StoreParts extends Pick<
   readonly members: PlacementCalls;
   readonly registration: Pick<Registration, 'address' | 'recorded'>;
   readonly clusterVersion: RecordedVersion;
-  /** Rows that the engine lost to corruption while the store was down. Their replicas are quarantined. */
+  /** Rows that the engine lost to corruption while the store was down. */
   readonly lostRows?: LostRows | null;
   /** Monotonic milliseconds that include the time in which the machine was suspended. */
   readonly uptimeMs: () => number;
   readonly dataDirectory: string;
+  /** The directory of the embedded database to which this store belongs. */
+  readonly root?: string | undefined;
   readonly reportIntervalMs: number;
   /** The capacity to report, or 0 to report the size of the disk. */
   readonly capacityBytes: number;

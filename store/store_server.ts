@@ -206,6 +206,7 @@ export class StoreServer {
       // On other platforms the uptime has only whole seconds, and the monotonic clock includes suspensions.
       uptimeMs: process.platform === 'linux' ? () => uptime() * 1000 : () => runtime.nowMs(),
       dataDirectory: directory.path,
+      root: this.#options.root,
       stagingDirectory: directory.stagingPath,
       reportIntervalMs: config.reportIntervalMs,
       capacityBytes: config.capacityBytes,
@@ -219,7 +220,7 @@ export class StoreServer {
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       fatal,
     }));
-    forgetLostRows(directory.enginePath);
+    forgetLostRows(directory.enginePath, store.holes);
     const acceptFrames = this.#createAcceptor(store, transport);
     let registry: Registry | null = null;
     const streams = shareStreams(runtime, (id) => id === storeId || transport.isConnected(id), memory.streams);

@@ -17,6 +17,7 @@ const plainTexts = {
   indivisible: 'the last attempt found no key that divides its load, as with one hot key or ascending keys',
   unsettled: 'not all stores have reported to this placement leader yet',
   contradiction: 'it may have the only copy of acknowledged writes, so an administrator must remove it',
+  onlyCopy: 'it is the only copy, so restore a backup, or see skerry store salvage',
   splitLimit: 'as many splits at boundaries are running as may run at once',
   noIds: 'no ids are available yet',
 } as const;

@@ -63,6 +63,18 @@ export function isDatabase(root: string): boolean {
   return existsSync(join(findPaths(root).placement, 'identity.json'));
 }
 
+/** Returns the directories of the servers that an embedded database still has, or any other path itself. */
+export function listDataDirectories(path: string): string[] {
+  const { placement, store } = findPaths(path);
+  if (!hasStore(path)) return [path];
+  return isDatabase(path) ? [store, placement] : [store];
+}
+
+/** A directory that has a store but is no database has lost its placement member, which the servers report. */
+export function hasStore(root: string): boolean {
+  return existsSync(join(findPaths(root).store, 'identity'));
+}
+
 /** Entries that file systems and tools leave in an empty directory. The servers never touch them. */
 const ignoredEntry = /^(lost\+found|\..*)$/;
 
@@ -73,14 +85,12 @@ const ignoredEntry = /^(lost\+found|\..*)$/;
 function isEarlyEntry(root: string, name: string): boolean {
   const path = join(root, name);
   const { placement, store, run } = findPaths(root);
-  // With this file, the directory has lost its placement member, which the servers report.
-  const hasStore = existsSync(join(store, 'identity'));
   const holdsOnly = (allowed?: string): boolean =>
     statSync(path).isDirectory() &&
-    (hasStore || readdirSync(path).every((entry) => entry === allowed || ignoredEntry.test(entry)));
+    (hasStore(root) || readdirSync(path).every((entry) => entry === allowed || ignoredEntry.test(entry)));
   switch (name) {
     case 'run':
-      return holdsOnly('served') && (hasStore || (statSync(path).mode & 0o077) === 0);
+      return holdsOnly('served') && (hasStore(root) || (statSync(path).mode & 0o077) === 0);
     case 'placement':
       return holdsOnly('identity.json.new');
     case 'store':

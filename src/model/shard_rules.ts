@@ -10,6 +10,12 @@ export function isJointShard(shard: Shard): boolean {
   return shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER);
 }
 
+/** Whether a replica is the only voter of its shard, so that nothing can replace it if it is damaged. */
+export function isOnlyCopy({ replicas }: Shard, replicaId: number): boolean {
+  const voters = replicas.filter((r) => r.role !== ReplicaRole.LEARNER);
+  return voters.length === 1 && voters[0]?.replicaId === replicaId;
+}
+
 /** Returns the shard's replica on a store. A shard has at most one replica per store. */
 export function replicaOn(shard: Shard, storeId: number): Replica | undefined {
   return shard.replicas.find((r) => r.storeId === storeId);

@@ -36,6 +36,8 @@ export interface ServerHost {
    * little disk space.
    */
   readonly isEmbedded?: boolean;
+  /** The directory of the embedded database to which the server belongs, also under `skerry serve`. */
+  readonly root?: string;
   /** While it returns true, the server makes no periodic writes to its disk. */
   readonly isIdle?: () => boolean;
 }

@@ -91,6 +91,8 @@ export class TimeRepair {
    */
   async #repair(machine: ShardStateMachine): Promise<void> {
     const { replicas, runtime, clock, logger } = this.#options;
+    // A repair reads every row.
+    if (machine.isDamaged) return;
     const { shardId, timeEpoch } = machine;
     const aheadMs = machine.aheadMs();
     const deadlineMs = runtime.nowMs() + repairLockWaitMs;

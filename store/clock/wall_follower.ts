@@ -112,7 +112,7 @@ export class WallFollower {
     const locks = new Map<ShardStateMachine, Buffer[]>();
     for (const key of keys) {
       const machine = replicas.machine(replicas.ranges.find(readKeyspaceId(key), toEncodedKey(key))?.shardId ?? 0);
-      if (machine === undefined) continue;
+      if (machine === undefined || machine.isDamaged) continue;
       const [tag] = machine.shardKeys.userKey(key);
       if (tag === lockTag || tag === waiterTag) locks.set(machine, [...(locks.get(machine) ?? []), key]);
     }

@@ -116,6 +116,7 @@ export class ExpirySweeper {
     const { runtime, replicas } = this.#options;
     const { start, end } = ttlIndexRange(fromSecond, ttlIndexEndSecond);
     const limits = { limit: expiryPageRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0 };
+    const hasDamage = [...replicas.machines()].some(({ isDamaged }) => isDamaged);
     const roundBeganMs = runtime.nowMs();
     for (let next: Buffer | null = start; next !== null && this.#timer !== null;) {
       const beganMs = runtime.nowMs();
@@ -126,8 +127,10 @@ export class ExpirySweeper {
         const second = ttlKeyToSecond(indexKey);
         return second <= nowSecond ? [{ indexKey, second, key, name: overlayKey(key) }] : [];
       });
-      await this.#advanceClocks(due);
-      const hasProgressed = await this.#processDue(due);
+      // One corrupt row would fail the page for all shards.
+      const intact = due.filter(({ key }) => !hasDamage || this.#findMachine(key)?.isDamaged !== true);
+      await this.#advanceClocks(intact);
+      const hasProgressed = await this.#processDue(intact);
       const later = page.rows[due.length];
       if (later !== undefined) replicas.ttlIndex.scanFrom(ttlKeyToSecond(later.key));
       next = later === undefined ? nextStart(page) : null;

@@ -4,6 +4,7 @@ import { readSnapshotIdleMs, scanRowsMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/model/wire_errors.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
+import { isOnlyCopy } from '../../src/model/shard_rules.js';
 import { EngineError, type EngineView, isCorruptionError } from '../../src/storage/engine.js';
 import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
 import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
@@ -177,6 +178,14 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     this.#pagesInFlight++;
     try {
       return await part.read(view, request);
+    } catch (error) {
+      const { replicas } = this.#options;
+      const machine = replicas.machine(part.shard.shardId);
+      if (!isCorruptionError(error) || machine === undefined || !isOnlyCopy(machine.shard, machine.replicaId))
+        throw error;
+      // There is no other replica at which the client could continue.
+      replicas.markDamaged(machine);
+      return replicas.findDamageError(machine.shardId) ?? snapshotLost();
     } finally {
       this.#pagesInFlight--;
     }

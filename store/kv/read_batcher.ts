@@ -32,7 +32,7 @@ import { leaderError, unreadableError } from './wrong_replica.js';
  * that exceeds it is retried in halves.
  */
 export class ReadBatcher {
-  readonly #replicas: Pick<Replicas, 'engine' | 'reportCorruption'>;
+  readonly #replicas: Pick<Replicas, 'engine' | 'reportCorruption' | 'findDamageError'>;
   readonly #timer: EngineReadTimer;
   readonly #fatal: (error: unknown) => void;
   /** Reads that wait for the end of their frame, by group. */
@@ -47,7 +47,7 @@ export class ReadBatcher {
   });
 
   constructor(
-    replicas: Pick<Replicas, 'engine' | 'reportCorruption'>,
+    replicas: Pick<Replicas, 'engine' | 'reportCorruption' | 'findDamageError'>,
     timer: EngineReadTimer,
     fatal: (error: unknown) => void,
   ) {
@@ -210,7 +210,7 @@ export class ReadBatcher {
     } else this.#fatal(error);
   }
 
-  /** Retries reads one by one after corruption was detected, and quarantines the replica that is affected. */
+  /** Retries reads one by one after corruption was detected, and reports the replica that is affected. */
   #isolateCorruption(reads: Fetch): void {
     const read = must(reads[0], 'a read of lost rows');
     if (reads.length > 1) {
@@ -219,7 +219,7 @@ export class ReadBatcher {
     }
     const { shardId, replicaId } = read.call.machine;
     this.#replicas.reportCorruption(shardId, replicaId);
-    read.call.fail(shardNotFound(shardId));
+    read.call.fail(this.#replicas.findDamageError(shardId) ?? shardNotFound(shardId));
   }
 }
 

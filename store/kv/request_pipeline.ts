@@ -135,7 +135,7 @@ export class RequestPipeline {
     const { replicas } = this.#parts;
     const machine = replicas.machine(op.shardId);
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
-      return shardNotFound(op.shardId);
+      return replicas.findDamageError(op.shardId) ?? shardNotFound(op.shardId);
     }
     if (!routedByEpoch(op, getEpoch(machine.shard))) {
       return authorizeRoutes(permissions, machine.shard) ?? epochError(replicas, machine);

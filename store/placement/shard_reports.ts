@@ -109,7 +109,7 @@ export class ShardReports {
   /** The replicas that lost data, up to the limit per report. The others follow once these are replaced. */
   quarantined(): HeldReplica[] {
     const { contradictions } = this.#replicas;
-    const lost = [...this.#replicas.quarantined()].filter((one) => !contradictions.has(one.replicaId)).map(heldReplica);
+    const lost = [...this.#replicas.impaired()].filter((one) => !contradictions.has(one.replicaId)).map(heldReplica);
     const early = [...this.#replicas.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
     return [...lost, ...early].slice(0, quarantinedReportedMax);
   }

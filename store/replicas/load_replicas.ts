@@ -7,14 +7,16 @@ import {
   locksRange,
   replicaKey,
   replicaRange,
+  type RowRange,
   sessionRange,
   readShardId,
 } from '../../src/storage/keys.js';
-import { isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
+import { findLostParts, isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
 import { type ReplicaRecord, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { openStagedSnapshot, StagedFileError } from '../../src/consensus/host/snapshots/staging.js';
 import type { LogRecord } from '../../src/consensus/log/raft_log.js';
+import { isOnlyCopy } from '../../src/model/shard_rules.js';
 import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
@@ -35,7 +37,37 @@ import { keyspaceLog } from '../history/log_rows.js';
 /** A name that no staged file has, so that the installation can never complete. */
 const noFile = 'lost-to-damage';
 
-type LoadOptions = StoreParts & { readonly replicas: Replicas };
+/** The lost ranges of the replicas that keep running without them, by shard id. */
+export type ShardHoles = ReadonlyMap<number, readonly RowRange[]>;
+
+type LoadOptions = StoreParts & { readonly replicas: Replicas; readonly holes: ShardHoles };
+
+/**
+ * Finds the only copies that have lost entries, and can still serve the others. Without its locks or its
+ * sessions, which include its clock, a replica could return wrong results, so it is quarantined instead.
+ */
+export async function findHoles({ engine, lostRows = null }: StoreParts): Promise<ShardHoles> {
+  const holes = new Map<number, RowRange[]>();
+  if (lostRows === null) return holes;
+  for await (const { shardId, record } of replicaRecords(engine)) {
+    const { replicaId, state, shard } = record;
+    if (state !== ReplicaState.NORMAL || shard === undefined || !isOnlyCopy(shard, replicaId)) continue;
+    const [data, locks] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
+    if (isLost(locks, lostRows) || isLost(sessionRange(shardId), lostRows)) continue;
+    const sessions = await loadSessions(engine, sessionRange(shardId));
+    const hasHistory = sessions.get(shardId)?.get(historyRowId)?.history !== undefined;
+    const ranges = hasHistory ? [data, keyspaceLog(shard.keyspaceId)] : [data];
+    const parts = ranges.flatMap((range) => findLostParts(range, lostRows));
+    if (parts.length > 0) holes.set(shardId, parts);
+  }
+  return holes;
+}
+
+/** Lists each hole once. The shards of a keyspace share those of its change log. */
+export function listHoles(holes: ShardHoles): RowRange[] {
+  const name = ({ start, end }: RowRange): string => `${start.toString('hex')}-${end.toString('hex')}`;
+  return [...new Map([...holes.values()].flat().map((hole) => [name(hole), hole])).values()];
+}
 
 /**
  * Restores the store's replicas after a shutdown or crash. The action depends on the replica's record:
@@ -57,7 +89,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
   if (lostRows !== null)
-    await markLostReplicas(engine, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
+    await markLostReplicas(options, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];
@@ -81,8 +113,8 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   await Promise.all(starting);
   if (drops.length > 0) await raftLog.write(drops);
   if (lostRows !== null && isLost(ttlIndexRange(0, ttlIndexEndSecond), lostRows)) {
-    for (const { shard, mayExpire } of replicas.machines()) {
-      if (mayExpire) await rebuildTtlIndex(engine, replicas.ttlIndex, shard);
+    for (const { shard, mayExpire, isDamaged } of replicas.machines()) {
+      if (mayExpire && !isDamaged) await rebuildTtlIndex(engine, replicas.ttlIndex, shard);
     }
   }
   for (const name of await disk.list(stagingDirectory)) await disk.unlink(`${stagingDirectory}/${name}`);
@@ -93,14 +125,14 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
  * quarantines the replica until it is replaced.
  */
 async function markLostReplicas(
-  engine: Engine,
+  { engine, holes }: LoadOptions,
   lost: LostRows,
   hasHistory: (shardId: number) => boolean,
 ): Promise<void> {
   const batch = engine.newBatch();
   for await (const { shardId, record } of replicaRecords(engine)) {
     const { replicaId, state, shard, appliedIndex, appliedTerm } = record;
-    if (state !== ReplicaState.NORMAL || shard === undefined) continue;
+    if (state !== ReplicaState.NORMAL || shard === undefined || holes.has(shardId)) continue;
     const keyed = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
     const log = hasHistory(shardId) ? [keyspaceLog(shard.keyspaceId)] : [];
     if (![...keyed, ...log, sessionRange(shardId)].some((range) => isLost(range, lost))) continue;
@@ -148,6 +180,7 @@ async function startReplica(
   const phase = record.state === ReplicaState.UNINITIALIZED ? 'uninitialized' : 'normal';
   const state = new ShardState(rows.sessions, LockTable.load(rows.locks));
   const machine = new ShardStateMachine(replicas, { replicaId, shard, phase, applied, state });
+  if (options.holes.has(shardId)) replicas.markDamaged(machine);
   // The store may have crashed after creating the shard but before creating its log.
   const isNew = phase === 'normal' && applied.index === initialPosition.index;
   await replicas.start(machine, isNew ? { bootstrap: initialPosition } : {});

@@ -2,7 +2,8 @@ import pLimit from 'p-limit';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
-import { replicaOn } from '../../src/model/shard_rules.js';
+import { isOnlyCopy, replicaOn } from '../../src/model/shard_rules.js';
+import { describeSalvage } from '../../src/model/only_copy.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { replicaKey } from '../../src/storage/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
@@ -81,7 +82,7 @@ interface Arrival {
   readonly entry: ReplicaEntry;
 }
 
-interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runtime' | 'logger'> {
+interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runtime' | 'logger' | 'root'> {
   readonly multi: MultiRaft<WriteOutcome>;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -113,6 +114,9 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  * and its log is dropped only when it becomes a tombstone. Corrupt rows are the exception, since they are
  * detected only when they are read again. Until then the replica may vote, because votes depend only on its
  * log. A replica whose history is contradicted is quarantined too, but not replaced (contradictions.ts).
+ *
+ * Nothing can replace the only copy of a shard. If a read finds its rows corrupt, it keeps running as
+ * damaged: it serves the intact rows, and rejects writes, because applying one might need a corrupt row.
  *
  * A replica's record is written to the engine before its peer runs, and synced before the peer responds to
  * anything. (The child of a split is an exception, because replaying the split recreates it.) A tombstone
@@ -202,8 +206,15 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     for (const entry of this.#entries.present.values()) if (entry.kind === 'quarantined') yield entry.machine;
   }
 
+  /** The quarantined replicas, and the damaged ones that keep running. */
+  *impaired(): IterableIterator<ShardStateMachine> {
+    for (const entry of this.#entries.present.values()) {
+      if (entry.kind === 'quarantined' || (entry.kind === 'running' && entry.machine.isDamaged)) yield entry.machine;
+    }
+  }
+
   get quarantinedCount(): number {
-    return [...this.quarantined()].length;
+    return [...this.impaired()].length;
   }
 
   /** Destroyed replicas to which a leader still sends messages. Placement must replace them. */
@@ -243,8 +254,32 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#options.changed(shardId);
   }
 
-  /** Quarantines a replica whose rows are corrupt, in the same way as one whose log is corrupt. */
+  /** Handles corrupt rows that a read has found. */
   reportCorruption(shardId: number, replicaId: number): void {
+    const machine = this.findLocalMachine(shardId, replicaId);
+    if (machine !== undefined && isOnlyCopy(machine.shard, replicaId)) this.markDamaged(machine);
+    else this.stopCorrupt(shardId, replicaId);
+  }
+
+  markDamaged(machine: ShardStateMachine): void {
+    if (machine.isDamaged) return;
+    machine.isDamaged = true;
+    const fields = { shardId: machine.shardId, remedy: describeSalvage(this.#options.root) };
+    this.#options.logger.error(fields, 'the only copy of a shard has corrupt rows; it serves only reads of the others');
+  }
+
+  /** Returns the error for a request that fails because the only copy of its shard is corrupt, or null. */
+  findDamageError(shardId: number): TypedError | null {
+    const entry = this.#entries.get(shardId);
+    if (entry?.kind !== 'quarantined' && !(entry?.kind === 'running' && entry.machine.isDamaged)) return null;
+    if (!isOnlyCopy(entry.machine.shard, entry.replicaId) || this.contradictions.has(entry.replicaId)) return null;
+    const effect = entry.kind === 'running' ? 'serves only reads of its intact keys' : 'has stopped';
+    const problem = `the only copy of shard ${shardId} has corrupt data on disk, and ${effect}`;
+    return failedPrecondition('DATA_CORRUPT', `${problem}: ${describeSalvage(this.#options.root)}`, [this.storeId]);
+  }
+
+  /** Quarantines a replica whose rows are corrupt, in the same way as one whose log is corrupt. */
+  stopCorrupt(shardId: number, replicaId: number): void {
     const group = this.group(shardId);
     if (group?.replicaId === replicaId) group.reportCorruption();
   }
@@ -411,6 +446,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       await this.engine.sync();
       const campaign = this.group(child.parentShardId)?.isLeader() ?? false;
       const machine = new ShardStateMachine(this, { ...child, phase: 'normal', applied: initialPosition });
+      machine.isDamaged = this.machine(child.parentShardId)?.isDamaged === true;
       await this.start(machine, { bootstrap: initialPosition, campaign });
     };
     begin().catch(this.fail);

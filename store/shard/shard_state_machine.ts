@@ -98,6 +98,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   readonly changes = new AppliedChanges();
   /** True while the leader blocks new transactions, so that it can repair the shard's time. */
   isAwaitingRepair = false;
+  /** True if this only copy has unreadable rows. It serves the others, and accepts no writes of clients. */
+  isDamaged = false;
   readonly #host: ShardHost<ShardStateMachine>;
   /** Null unless this replica is the leader. */
   #leaderClock: LeaderClock | null = null;

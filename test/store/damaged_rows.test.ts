@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
-import { dataRange } from '../../src/storage/keys.js';
+import { dataRange, sessionRange } from '../../src/storage/keys.js';
 import { assertMatch } from '../support/assertions.js';
 import { set, swap } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
@@ -108,5 +108,42 @@ t.test('a replica between two ranges of lost rows keeps serving', async (t) => {
   await world.startStore(3, { start: first.start, end: last.end, parts: [first, last] });
   t.strictSame(world.quarantinedOn(3), [13]);
   t.strictSame(await world.get(3, 'n', { ...stale, shardId: 2 }), { value: '2' });
+  await world.close();
+});
+
+for (const isRebuilt of [false, true]) {
+  t.test(`an only copy serves its intact rows ${isRebuilt ? 'after' : 'before'} a rebuild`, async (t) => {
+    const world = await StoreWorld.start(1);
+    await world.create(world.shard(1, [1]));
+    await world.write(await world.leaderOf(1), [set('a', '1'), set('n', '2')]);
+    if (isRebuilt) {
+      const lost = dataRange(1, Buffer.from('a'), Buffer.from('b'));
+      await world.clock.advance(2_000);
+      await world.stopStore(1);
+      await world.startStore(1, lost);
+      t.strictSame(world.store(1).store.holes, [lost]);
+    } else await corruptRowsOn(world, 1);
+    await world.leaderOf(1);
+    const refused = { error: 'failedPrecondition' };
+    const scan = (change: object): Promise<unknown> =>
+      world.op(1, OpKind.scan, encodeScanOp({ ...anyKeys, ...change }));
+    assertMatch(t, await world.get(1, 'a'), refused);
+    assertMatch(t, await scan({}), refused);
+    assertMatch(t, await scan({ reverse: true }), refused);
+    assertMatch(t, await world.write(1, [swap('a', '1', '3')]), refused);
+    assertMatch(t, await scan({ startKey: Buffer.from('b') }), { rows: [['n', '2']] });
+    t.strictSame(await world.get(1, 'n'), { value: '2' });
+    t.equal(world.store(1).store.replicas.quarantinedCount, 1, 'the damage is reported');
+    await world.close();
+  });
+}
+
+t.test('an only copy that has lost its sessions stops, and names the damage', async (t) => {
+  const world = await StoreWorld.start(1);
+  await world.create(world.shard(1, [1]));
+  await world.stopStore(1);
+  await world.startStore(1, sessionRange(1));
+  assertMatch(t, await world.get(1, 'a'), { error: 'failedPrecondition' });
+  t.match(world.store(1).store.replicas.findDamageError(1)?.message, /corrupt.*has stopped.*skerry store salvage/);
   await world.close();
 });

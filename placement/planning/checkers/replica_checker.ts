@@ -25,6 +25,11 @@ export function checkReplicas(context: PlanningContext, shard: ShardRecord): Che
   const required = view.effectiveRules(shard).voters;
   if (voters.length > required) return removeExtra(context, shard, voters);
   const corrupt = voters.find((r) => view.isQuarantined(r.replicaId));
+  if (corrupt !== undefined && voters.length === 1) {
+    return blocked('replace-damaged-replica', `the replica on store ${corrupt.storeId} lost data`, {
+      kind: 'onlyCopy',
+    });
+  }
   const result = corrupt === undefined ? healthy : replaceCorrupt(context, shard, corrupt, voters.length < required);
   if (result.kind === 'plan') return result;
   for (const replica of voters) {

@@ -18,7 +18,8 @@ import type { RowRange } from '../keys.js';
  * If there is no space for a second database, the store runs on the corrupt one for as long as it can.
  *
  * The other rows are lost. Their ranges are recorded in a file until the store has ensured that no replica
- * keeps running without them. A crash at any point leaves either the old or the new database intact.
+ * keeps running without them, or for as long as an only copy does (holed_engine.ts).
+ * A crash at any point leaves either the old or the new database intact.
  */
 const markerName = 'DAMAGED';
 const lostName = 'LOST';
@@ -50,8 +51,24 @@ export function isLost({ start, end }: RowRange, lost: LostRows): boolean {
   return (lost.parts ?? [lost]).some((part) => start.compare(part.end) < 0 && part.start.compare(end) < 0);
 }
 
-export function forgetLostRows(directory: string): void {
-  for (const name of [lostName, partsName]) rmSync(`${directory}/${name}`, { force: true });
+/** Returns the parts of a range that may have lost rows. */
+export function findLostParts(range: RowRange, lost: LostRows): RowRange[] {
+  return (lost.parts ?? [lost])
+    .filter((part) => isLost(range, part))
+    .map(({ start, end }) => ({
+      start: start.compare(range.start) > 0 ? start : range.start,
+      end: end.compare(range.end) < 0 ? end : range.end,
+    }));
+}
+
+/** Removes the record of lost rows, except for the parts in `kept`. */
+export function forgetLostRows(directory: string, kept: readonly RowRange[] = []): void {
+  if (kept.length === 0) {
+    for (const name of [lostName, partsName]) rmSync(`${directory}/${name}`, { force: true });
+    return;
+  }
+  writeRanges(`${directory}/${partsName}.new`, kept);
+  renameSync(`${directory}/${partsName}.new`, `${directory}/${partsName}`);
 }
 
 /** Rebuilds the database if it is marked as corrupt. It must not be open. */

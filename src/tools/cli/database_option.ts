@@ -8,6 +8,8 @@ import { CommandError, exitCodes } from './command_errors.js';
 
 /** These commands use no connection, and some need the directory for themselves. */
 const standaloneCommands = /^(serve|playground|cert|store (inspect|salvage)|recover placement)( |$)/;
+/** These commands create a missing database. For all others, its path is probably mistyped. */
+const creatingCommands = /^backup restore( |$)/;
 
 /**
  * Attaches to the embedded database that `--database` names, as open() does, and gives its connection to the
@@ -21,7 +23,7 @@ export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle
     throw new CommandError(exitCodes.usage, 'specify either --placement or --database, or one of their variables');
   }
   if (isFlag('placement') && placement !== '') return null;
-  if (!isDatabase(database)) {
+  if (!isDatabase(database) && !creatingCommands.test(root.args.join(' '))) {
     throw new CommandError(exitCodes.notFound, `${resolve(database)} is not an embedded database: check --database`);
   }
   const { attach } = await import('../../embedded/attachment.js');

@@ -40,6 +40,7 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
     validate: (write, machine) =>
       checkWrite(machine.shard, machine.shardKeys, write, revisionBounds) ??
       checkVersion(write, clusterVersion.current) ??
+      checkDamage(parts, machine, write) ??
       checkTime(clock, machine, write) ??
       checkRestore(parts, machine, write) ??
       checkSpace(parts, machine.shardId, write),
@@ -56,6 +57,12 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
 /** Of a transaction's steps, only a prepare is throttled. Delaying later ones would keep its keys locked. */
 function isUnthrottledStep({ step }: ShardWrite): boolean {
   return step !== null && step.content.$case !== 'prepare';
+}
+
+/** A damaged shard accepts only the steps that finish a transaction, so that no intact key stays locked. */
+function checkDamage({ replicas }: WriteParts, machine: ShardStateMachine, write: ShardWrite): TypedError | null {
+  if (!machine.isDamaged || write.mutations.length + write.checkKeys.length === 0) return null;
+  return replicas.findDamageError(machine.shardId);
 }
 
 /** A mirror that has outlived a restore must not continue from a cursor that the shard has not reached. */

@@ -26,8 +26,10 @@ t.test('reads that are fetched together complete together', async (t) => {
   const deadlines = new DeadlineWheel(runtime);
   const { engine, machine } = driver;
   const timer = new EngineReadTimer({ nowMs: () => 0 });
-  const batcher = new ReadBatcher({ engine, reportCorruption: () => undefined }, timer, (error) =>
-    t.fail(String(error)),
+  const batcher = new ReadBatcher(
+    { engine, reportCorruption: () => undefined, findDamageError: () => null },
+    timer,
+    (error) => t.fail(String(error)),
   );
   const counters = { ...noKvCounts };
   const context = {

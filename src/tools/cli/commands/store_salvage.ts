@@ -10,6 +10,7 @@ import { CommandError, exitCodes } from '../command_errors.js';
 import { type Column, message, enumName, print, ProgressBar, table } from '../output.js';
 import { rangeText } from './shard_view.js';
 import { plural } from '../../../base/plural.js';
+import { listDataDirectories } from '../../../embedded/layout.js';
 
 /** `skerry store salvage DIR... --to LOCATION` writes a backup from the directories of stopped servers. */
 
@@ -75,7 +76,10 @@ async function printReport(view: SalvageView): Promise<void> {
 export function storeSalvageCommand(): Command {
   return new Command('salvage')
     .description('write a backup from the data directories of stopped servers, without modifying them')
-    .argument('<directories...>', 'data directories of the stores and placement members of one cluster')
+    .argument(
+      '<directories...>',
+      'data directories of the stores and placement members of one cluster, or an embedded database',
+    )
     .requiredOption('--to <location>', 'a directory, or s3://bucket/prefix')
     .addOption(
       new Option('--encryption-key-file <file>', 'encrypt the backup with this key').env('SKERRY_BACKUP_KEY_FILE'),
@@ -93,7 +97,7 @@ export function storeSalvageCommand(): Command {
       const bar = new ProgressBar('bytes saved', 0);
       const options = {
         ...location,
-        directories,
+        directories: directories.flatMap(listDataDirectories),
         workDirectory: workDir,
         environment: process.env,
         runtime: nodeRuntime(),
