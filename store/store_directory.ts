@@ -7,6 +7,7 @@ import {
   supportedVersions,
   versionConflict,
 } from '../src/model/cluster_version.js';
+import { DirectoryFault } from '../src/model/only_copy.js';
 import { describeMigrationNeeded, needsMigration } from '../src/compat/directories.js';
 import { type DirectoryLock, lockStoreDirectory } from '../src/base/locks/directory_lock.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
@@ -154,20 +155,21 @@ export function readStoreIdentity(path: string): StoreIdentity | null {
   }
   const identity = parseIdentity(text);
   if (identity === null) {
-    throw new StoreDirectoryError(
-      `${join(path, 'identity')} is corrupt: restore it, or start with an empty data directory`,
-    );
+    const cause = new DirectoryFault('damaged', `${join(path, 'identity')} is corrupt`);
+    throw new StoreDirectoryError(`${cause.message}: restore it, or start with an empty data directory`, { cause });
   }
   if (needsMigration('store', identity)) throw new StoreDirectoryError(describeMigrationNeeded(path));
   const conflict = versionConflict('this store', supportedVersions, identity.clusterVersion ?? initialClusterVersion);
   if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
   const expectedVersion = requiredFormatVersion(identity);
   if (identity.formatVersion !== expectedVersion) {
-    throw new StoreDirectoryError(
+    const cause = new DirectoryFault(
+      'incompatible',
       `data directory ${path} has format version ${identity.formatVersion}; ` +
         `this program reads version ${expectedVersion}: ` +
-        'use the version of Skerry that wrote it, or start with an empty data directory',
+        'use the version of Skerry that wrote it',
     );
+    throw new StoreDirectoryError(`${cause.message}, or start with an empty data directory`, { cause });
   }
   return identity;
 }

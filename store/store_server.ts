@@ -1,6 +1,7 @@
 import { uptime } from 'node:os';
 import type { Registry } from 'prom-client';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
+import { DirectoryFault } from '../src/model/only_copy.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
 import { type Runtime, type TimerHandle, within } from '../src/base/runtime.js';
@@ -10,7 +11,8 @@ import { type LineageOptions, LineageTracker } from '../src/consensus/log/lineag
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { makeAllocatorFrugal, openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
-import { forgetLostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js';
+import { forgetLostRows, isLost, type LostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js';
+import { replicaRange } from '../src/storage/keys.js';
 import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/server/run_server.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
@@ -211,7 +213,7 @@ export class StoreServer {
       reportIntervalMs: config.reportIntervalMs,
       capacityBytes: config.capacityBytes,
       diskReserveBytes: config.diskReserveBytes,
-      lostRows: readLostRows(directory.enginePath),
+      lostRows: this.#readLostRows(directory.enginePath),
       raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
       // Sampling the lag wakes an idle process 50 times per second.
       ...(isEmbedded ? {} : { eventLoopLag: eventLoopLag() }),
@@ -239,6 +241,13 @@ export class StoreServer {
       this.#metrics = await metrics.startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
+  }
+
+  /** A store that has forgotten a replica would wait indefinitely for another store to send it. */
+  #readLostRows(enginePath: string): LostRows | null {
+    const lost = readLostRows(enginePath);
+    if (lost === null || !isLost(replicaRange(), lost) || this.#options.isOnlyCopy?.() !== true) return lost;
+    throw new DirectoryFault('damaged', `${enginePath} lost the records of its shards in a corrupt block`);
   }
 
   #divideMemory(hasAccelerator: boolean): StoreMemory {

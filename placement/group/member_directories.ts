@@ -1,6 +1,7 @@
 import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import { DirectoryFault } from '../../src/model/only_copy.js';
 import {
   type MemberDirectoryId,
   type MembersMeetRequest,
@@ -254,5 +255,6 @@ export function copiedMemberError(memberId: number, evidence: string): MemberDir
       'lose acknowledged writes. Put the latest directory back if it exists. Otherwise run skerry recover placement ' +
       `or, if a majority of the members still runs, ${describeReplacement(memberId)}. If the stores were restored ` +
       'too, start them with --accept-restore NAME (docs/recovery.md)',
+    { cause: new DirectoryFault('copied', evidence) },
   );
 }

@@ -7,6 +7,7 @@ import { describeMigrationNeeded, needsMigration } from '../../src/compat/direct
 import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
 import { hasCode } from '../../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
+import { DirectoryFault } from '../../src/model/only_copy.js';
 
 const identityName = 'identity.json';
 
@@ -178,9 +179,11 @@ export async function saveIdentity(directory: string, identity: MemberIdentity):
 
 /** A member with an incomplete state could become the leader, and serve that state or send it to others. */
 export function lostRowsError(dataDir: string, memberId: number): MemberDirectoryError {
+  const cause = new DirectoryFault('damaged', `the engine in ${dataDir} lost rows to corruption`);
   return new MemberDirectoryError(
-    `the engine in ${dataDir} lost rows to corruption. Run skerry placement member remove ${memberId}, ` +
+    `${cause.message}. Run skerry placement member remove ${memberId}, ` +
       'then member add HOST:PORT, and start it with --join and an empty directory. ' +
       'If no majority of the members remains, see skerry recover placement',
+    { cause },
   );
 }

@@ -301,7 +301,14 @@ async function waitForStores({ work, until }: LeaderContext, rules: PlacementRul
     );
   };
   await until(areSettled, storesWaitMs);
-  if (!enough()) throw new TypedFailure(tooFewStores(ready(), rules));
+  if (enough()) return;
+  const full = storesUp(work, rules).filter(({ storeId }) => work.view.report(storeId)?.diskFull === true);
+  if (distinctHosts([...ready(), ...full]) < rules.voters) throw new TypedFailure(tooFewStores(ready(), rules));
+  const problem = `the disk of store ${must(full[0], 'a full store').storeId} has less free space than its reserve`;
+  rejectPrecondition(
+    'TOO_FEW_STORES',
+    `cannot create the keyspace, because ${problem}: free space, or use a larger disk`,
+  );
 }
 
 function storesUp({ view }: LeaderWork, { votersOn }: PlacementRules): StoreRecord[] {

@@ -15,6 +15,7 @@
  * - attachment.ts: finds the owner, and takes over when it has gone.
  * - owner.ts, embedded_thread.ts: the thread of the servers, from outside and from inside.
  * - server_pair.ts: the two servers of a directory, which `skerry serve` runs over TCP.
+ * - advice.ts: the remedies for a directory that has the only copy of its data.
  * - sockets/: calls over Unix sockets.
  * - idle_runtime.ts: timers that slow down while the database is idle.
  *

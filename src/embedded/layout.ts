@@ -41,8 +41,8 @@ export class DatabaseUnusableError extends Error {
   override readonly name = 'DatabaseUnusableError';
   readonly reason: UnusableReason;
 
-  constructor(reason: UnusableReason, message: string) {
-    super(message);
+  constructor(reason: UnusableReason, message: string, options?: ErrorOptions) {
+    super(message, options);
     this.reason = reason;
   }
 }

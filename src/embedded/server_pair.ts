@@ -1,12 +1,20 @@
 import { randomInt } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
+import { loadIdentity } from '../../placement/group/member_directory.js';
 import type { PlacementConfig } from '../../placement/placement_config.js';
 import { PlacementServer, type PlacementServerOptions } from '../../placement/placement_server.js';
+import { readGrowthPhase } from '../../placement/state/growth_phase.js';
 import type { StoreConfig } from '../../store/store_config.js';
 import { readStoreIdentity } from '../../store/store_directory.js';
 import { StoreServer } from '../../store/store_server.js';
 import { must } from '../base/assert.js';
+import { quoteShellWord } from '../base/shell_word.js';
+import { toError } from '../base/thrown.js';
+import { DirectoryFault } from '../model/only_copy.js';
 import { DatabaseUnusableError, findPaths, isDatabase } from './layout.js';
+import { adviseOnlyCopy } from './advice.js';
 
 export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'isSeed' | 'newTransportId'> {
   readonly root: string;
@@ -35,12 +43,15 @@ export function describeServeCommand(root: string, member: PlacementMember): str
     address: state.members.get(options.memberId)?.address,
     'store-address': own?.address,
     labels: own?.labels.map(({ key, value }) => `${key}=${value}`).join(','),
-  }).flatMap(([name, value = '']) => (value === '' ? [] : [`--${name}`, quote(value)]));
-  return `\`skerry serve ${[quote(root), ...flags].join(' ')}\`, with --certificates or --insecure as before`;
+  }).flatMap(([name, value = '']) => (value === '' ? [] : [`--${name}`, quoteShellWord(value)]));
+  return `\`skerry serve ${[quoteShellWord(root), ...flags].join(' ')}\`, with --certificates or --insecure as before`;
 }
 
-function quote(word: string): string {
-  return /^[\w/.:=,-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+/** A store that has lost its engine would create an empty one, and wait for other stores to fill it. */
+function checkEngine(enginePath: string, hasShards: boolean): void {
+  // During a rebuild the database is briefly under another name.
+  if (hasShards && ![enginePath, `${enginePath}.new`].some((path) => existsSync(join(path, 'CURRENT'))))
+    throw new DirectoryFault('damaged', `${join(enginePath, 'CURRENT')} is missing`);
 }
 
 /** The placement member and the store of one directory. The caller holds the lock of that directory. */
@@ -48,11 +59,21 @@ export class ServerPair {
   readonly placement: PlacementServer;
   readonly #options: ServerPairOptions;
   #store: StoreServer | null = null;
+  #member: PlacementMember | null = null;
+  #hasMetMembers = false;
   #isClosed = false;
 
   /** @throws ConfigError */
-  constructor(options: ServerPairOptions) {
-    this.#options = options;
+  constructor(given: ServerPairOptions) {
+    const options = (this.#options = {
+      ...given,
+      fatal: (error: Error) => given.fatal(this.#advise(error)),
+      isOnlyCopy: () => this.#isOnlyCopy(),
+      checkState: (member: PlacementMember) => {
+        this.#member = member;
+        given.checkState?.(member);
+      },
+    });
     // Many such clusters begin with the same member list, from which the id would otherwise be derived.
     const newTransportId = randomInt(1, 2 ** 48);
     const logger = options.logger.child({ server: 'placement' });
@@ -72,14 +93,35 @@ export class ServerPair {
 
   /** If it fails, call close(). @throws DatabaseUnusableError, and the errors of both servers */
   async start(): Promise<void> {
+    try {
+      await this.#startBoth();
+    } catch (error) {
+      throw this.#advise(toError(error));
+    }
+  }
+
+  /** Until the state of placement is loaded, only the member's identity shows whether the cluster has grown. */
+  #isOnlyCopy(): boolean {
+    return this.#member === null
+      ? !this.#hasMetMembers
+      : this.#member.state.stores.withoutTombstones().length <= 1 || readGrowthPhase(this.#member.state) === 'single';
+  }
+
+  #advise(error: Error): Error {
+    return this.#isOnlyCopy() ? adviseOnlyCopy(error, this.#options.root) : error;
+  }
+
+  async #startBoth(): Promise<void> {
     const options = this.#options;
     const { root, store } = options;
     if (!isDatabase(root) && (readStoreIdentity(store.dataDir)?.storeId ?? 0) !== 0) {
-      const remedy = 'restore a backup, or see skerry recover placement';
+      const remedy = `restore a backup, or run \`skerry store salvage ${quoteShellWord(root)} --to BACKUP\``;
       throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${options.placement.dataDir} is missing: ${remedy}`);
     }
+    this.#hasMetMembers = ((await loadIdentity(options.placement.dataDir))?.firstDirectories.length ?? 0) > 0;
     await this.placement.start();
     if (this.#isClosed) return;
+    if (this.#isOnlyCopy()) checkEngine(join(store.dataDir, 'engine'), (this.#member?.state.keyspaces.size ?? 0) > 0);
     const config = { ...store, placement: [this.placement.address] };
     this.#store = new StoreServer({ ...options, logger: options.logger.child({ server: 'store' }), config });
     await this.#store.start();

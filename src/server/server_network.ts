@@ -38,6 +38,8 @@ export interface ServerHost {
   readonly isEmbedded?: boolean;
   /** The directory of the embedded database to which the server belongs, also under `skerry serve`. */
   readonly root?: string;
+  /** Returns true if no other server has the data of this one. */
+  readonly isOnlyCopy?: () => boolean;
   /** While it returns true, the server makes no periodic writes to its disk. */
   readonly isIdle?: () => boolean;
 }

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { z } from 'zod';
 import { assert } from '../base/assert.js';
 import type { Logger } from '../base/logger.js';
+import { DirectoryFault } from '../model/only_copy.js';
 import { loadAddon } from './accelerator/addon.js';
 import { CachedEngine } from './cached_engine.js';
 import { loadDevBinding, openRocksdbDevEngine } from './dev/rocksdb_dev_engine.js';
@@ -72,11 +73,12 @@ export async function selectBinding(
     if (!(cause instanceof EngineError)) throw cause;
     const mayFallBack = kind === 'any' && configured === 'auto' && recorded === undefined;
     if (mayFallBack && (await loadsDevBinding())) return null;
-    const message =
-      required === undefined
-        ? `${cause.message} docs/planning.md lists the platforms, and describes an engine for development on others.`
-        : `${belongs}: ${cause.message} Otherwise, ${replace}.`;
-    throw new EngineError('unsupported', message, { cause });
+    if (required === undefined) {
+      const hint = 'docs/planning.md lists the platforms, and describes an engine for development on others.';
+      throw new EngineError('unsupported', `${cause.message} ${hint}`, { cause });
+    }
+    const fault = new DirectoryFault('incompatible', `${belongs}: ${cause.message}`, { cause });
+    throw new EngineError('unsupported', `${fault.message} Otherwise, ${replace}.`, { cause: fault });
   }
   if (required === undefined) await directory.record(name);
   return name;

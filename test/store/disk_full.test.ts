@@ -1,6 +1,7 @@
 import t from 'tap';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import { assertMatch } from '../support/assertions.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
+import { SimWorld } from '../client/support/sim_world.js';
 import { del, set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 
@@ -182,4 +183,15 @@ t.test('a full follower that has fallen behind catches up when a delete needs it
   await world.clock.advance(5_000);
   assertMatch(t, await world.write(await world.leaderOf(1), [del('c')]), { applied: true });
   await world.close();
+});
+
+t.test('the errors of a single store name its full disk, and do not ask for more stores', async (t) => {
+  const world = await SimWorld.startSingle();
+  for (const { disk } of world.cluster.stores) disk.totalBytes = disk.usedBytes() + 0.75 * diskReserveBytes;
+  await world.clock.advance(5_000);
+  const client = await world.connect();
+  await assertRejects(t, world.resolve(client.set('key', 'value')), { code: 'DISK_FULL', message: /free other space/ });
+  client.close();
+  const message = /the disk of store 1 has less free space than its reserve/;
+  await world.admin((admin) => assertRejects(t, admin.createKeyspace('other', { replicas: 1 }), { message }));
 });

@@ -1,5 +1,6 @@
 import { Worker } from 'node:worker_threads';
 import { assert, must } from '../../base/assert.js';
+import { DirectoryFault } from '../../model/only_copy.js';
 import type { EncodedPage, EncodedScan, PageEncoder } from '../encoded_page.js';
 import {
   type Engine,
@@ -83,7 +84,14 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
 }
 
 const corruptionRemedy =
-  '; start this store on an empty data directory: it joins as a new store, and the lost replicas are re-created';
+  '; start this store on an empty data directory: it joins as a new store, and the lost replicas are re-created. ' +
+  'Keep this directory if a keyspace has only one replica, and see skerry store salvage';
+
+function toOpenError({ code, message }: StorageOpenError, path: string): EngineError {
+  const problem = `cannot open the engine at ${path}: ${message}`;
+  if (code !== 'corruption') return new EngineError(code, problem);
+  return new EngineError(code, problem + corruptionRemedy, { cause: new DirectoryFault('damaged', problem) });
+}
 
 /** Waits until the storage thread has opened the database. On failure, rejects after the thread exits. */
 function waitUntilOpen(worker: Worker, path: string): Promise<void> {
@@ -94,10 +102,8 @@ function waitUntilOpen(worker: Worker, path: string): Promise<void> {
       failure = new EngineError('died', `the storage thread of ${path} failed: ${cause.message}`, { cause });
     });
     worker.once('message', (rejection: StorageOpenError | null) => {
-      const remedy = rejection?.code === 'corruption' ? corruptionRemedy : '';
       if (rejection === null) resolve();
-      else
-        failure = new EngineError(rejection.code, `cannot open the engine at ${path}: ${rejection.message}${remedy}`);
+      else failure = toOpenError(rejection, path);
     });
   });
 }

@@ -1,5 +1,6 @@
 import { findVersionLack, timelineVersion } from '../../../src/model/cluster_version.js';
 import { diskFull, failedPrecondition, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
+import { isOnlyCopy } from '../../../src/model/shard_rules.js';
 import { decodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
@@ -43,7 +44,7 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
       checkDamage(parts, machine, write) ??
       checkTime(clock, machine, write) ??
       checkRestore(parts, machine, write) ??
-      checkSpace(parts, machine.shardId, write),
+      checkSpace(parts, machine, write),
     cost: (write) => (isUnthrottledStep(write) ? write.mutations.length : Math.max(1, write.mutations.length)),
     bypassesRateLimit: isUnthrottledStep,
     run(write, call, _permissions, following) {
@@ -81,7 +82,7 @@ function checkRestore(
 
 function checkSpace(
   { replicas, memory, isDiskFull }: WriteParts,
-  shardId: number,
+  { shardId, shard, replicaId }: ShardStateMachine,
   write: ShardWrite,
 ): TypedError | null {
   if (replicas.engine.writeBacklogBytes > memory.operations.bytesMax) {
@@ -89,7 +90,15 @@ function checkSpace(
   }
   const isFull = isDiskFull() || replicas.group(shardId)?.needsFullDisk() === true;
   if (!isFull || !addsData(write.mutations)) return null;
-  if (isDiskFull()) return diskFull(replicas.storeId);
+  if (isDiskFull()) {
+    const error = diskFull(replicas.storeId);
+    return isOnlyCopy(shard, replicaId)
+      ? {
+          ...error,
+          message: `the disk of store ${replicas.storeId} is nearly full: delete data, or free other space on it`,
+        }
+      : error;
+  }
   const message = `the disks of other stores of shard ${shardId} are nearly full: delete data, or add a store`;
   return { ...diskFull(replicas.storeId), message };
 }
