@@ -8,6 +8,7 @@ const boundaryFiles = [
   'src/base/config/load_config.ts',
   'src/base/config/yaml_text.ts',
   'src/base/locks/*.ts',
+  'src/base/file_calls.ts',
   'src/base/node_runtime.ts',
   'src/base/package_root.ts',
   'src/base/real_time.ts',

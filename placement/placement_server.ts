@@ -172,10 +172,11 @@ export class PlacementServer {
       cacheBytes: engineCacheBytes,
       writeBufferBytes: engineWriteBufferBytes,
       releasesWalSpace: isEmbedded,
+      avoidsPool: isEmbedded,
     };
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     if (readLostRows(directory.enginePath) !== null) throw lostRowsError(config.dataDir, memberId);
-    const disk = new NodeDisk();
+    const disk = new NodeDisk(this.#options.fileCalls);
     const { log, lineage } = await this.#openLog(disk, directory.logPath, identity);
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), lineage };

@@ -26,6 +26,7 @@ const programs = {
 const singleFiles = {
   embedded: 'dist/src/embedded/index.js',
   embedded_thread: 'dist/src/embedded/embedded_thread.js',
+  file_thread: 'dist/src/embedded/file_thread.js',
   storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
 };
 

@@ -176,12 +176,15 @@ export class StoreServer {
       logger.info(ids, 'registered with the cluster');
     }
     const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
-    const disk = new NodeDisk();
+    const disk = new NodeDisk(this.#options.fileCalls);
     await disk.makeDirectory(directory.stagingPath);
     const memory = this.#divideMemory(accelerator);
     const path = directory.enginePath;
     const engineSettings = { ...config.engine, ...sizeEngine(memory), binding, accelerator, onFatal: fatal };
-    this.#engine = await openEngine({ ...engineSettings, path, releasesWalSpace: isEmbedded }, logger);
+    this.#engine = await openEngine(
+      { ...engineSettings, path, releasesWalSpace: isEmbedded, avoidsPool: isEmbedded },
+      logger,
+    );
     const { segmentBytes, cacheBytes = memory.log_cache.bytesMax, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });

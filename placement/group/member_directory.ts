@@ -1,11 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
-import { mkdir, open, readFile, readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { describeMigrationNeeded, needsMigration } from '../../src/compat/directories.js';
 import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
 import { hasCode } from '../../src/base/thrown.js';
+import { syncDirectory } from '../../src/base/file_calls.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
 
@@ -172,9 +173,7 @@ export async function saveIdentity(directory: string, identity: MemberIdentity):
   const temporary = `${path}.new`;
   await writeFile(temporary, `${JSON.stringify(identity)}\n`, { flush: true });
   await rename(temporary, path);
-  const handle = await open(directory, 'r');
-  await handle.sync();
-  await handle.close();
+  await syncDirectory(directory);
 }
 
 /** A member with an incomplete state could become the leader, and serve that state or send it to others. */

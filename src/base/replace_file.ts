@@ -3,6 +3,7 @@ import { chmod, chown, copyFile, open, realpath, rename, rm, stat, writeFile } f
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { hasCode } from './thrown.js';
+import { pooledCalls, syncDirectory } from './file_calls.js';
 
 export interface ReplaceOptions {
   /** The permissions of a new file. An existing file keeps its own. */
@@ -29,7 +30,7 @@ export async function replaceFile(
   file ??= await open((temporary = join(tmpdir(), basename(path) + suffix)), 'wx', 0o600);
   try {
     await writeFile(file, content, { signal });
-    await file.sync();
+    await pooledCalls.fsync(file.fd);
     if (old !== undefined) {
       await chown(temporary, old.uid, old.gid).catch(ignoreCodes('EPERM', 'EINVAL', 'ENOTSUP'));
       await chmod(temporary, old.mode).catch(ignoreCodes('EPERM', 'ENOTSUP'));
@@ -51,8 +52,7 @@ async function moveFile(from: string, to: string): Promise<void> {
   }
   // Without this, a machine crash could lose the rename. Windows cannot sync a directory.
   if (process.platform === 'win32') return;
-  const directory = await open(dirname(to));
-  await directory.sync().finally(() => directory.close());
+  await syncDirectory(dirname(to));
 }
 
 function ignoreCodes(...codes: string[]): (error: unknown) => undefined {

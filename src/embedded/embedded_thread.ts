@@ -17,11 +17,13 @@ import { directoryCheckMs, serverLockWaitMs, storeSizes, takeoverRetryMs } from 
 import type { ThreadReport, OwnerSettings } from './owner.js';
 import { describeServeCommand, ServerPair } from './server_pair.js';
 import { createSocketNetwork } from './sockets/socket_network.js';
+import { startThreadedCalls } from './threaded_calls.js';
 
 const port = must(parentPort, 'the thread has a parent');
 const { root, socketDirectory, directoryId } = workerData as OwnerSettings;
 const paths = findPaths(root);
 const runtime = createIdleRuntime(libraryRuntime());
+const fileCalls = startThreadedCalls(fail);
 let isServing = false;
 
 /** Ends this thread at once, so that nothing more is acknowledged. The application keeps running. */
@@ -73,6 +75,7 @@ function createServers(): ServerPair {
     root,
     runtime,
     network: createSocketNetwork(socketDirectory, { runtime, onRequest }),
+    fileCalls,
     isEmbedded: true,
     isIdle: runtime.isIdle,
     logger: silentLogger,

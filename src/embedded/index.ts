@@ -16,6 +16,7 @@
  * - owner.ts, embedded_thread.ts: the thread of the servers, from outside and from inside.
  * - server_pair.ts: the two servers of a directory, which `skerry serve` runs over TCP.
  * - advice.ts: the remedies for a directory that has the only copy of its data.
+ * - threaded_calls.ts, file_thread.ts: file calls that do not wait for the application's thread pool.
  * - sockets/: calls over Unix sockets.
  * - idle_runtime.ts: timers that slow down while the database is idle.
  *

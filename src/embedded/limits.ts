@@ -19,6 +19,8 @@ export const socketCloseGraceMs = 200;
 export const socketPathBytesMax = 103;
 /** Above this many unsent bytes, a stream signals backpressure. */
 export const streamBytesMax = mebibyte;
+/** The thread of the file calls keeps nothing, and a small heap makes it free written buffers early. */
+export const fileThreadYoungHeapMb = 1;
 /** The interval between checks that the directory has not been deleted or replaced. */
 export const directoryCheckMs = 1_000;
 

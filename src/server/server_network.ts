@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Runtime } from '../base/runtime.js';
+import type { FileCalls } from '../base/file_calls.js';
 import type { Dial } from '../net/rpc/channel.js';
 import type { IsWorthWaiting } from '../net/rpc/grpc_channel.js';
 import type { TlsDialler } from '../net/tls/tls_dialler.js';
@@ -31,6 +32,8 @@ export interface ServerHost {
   readonly network: ServerNetwork;
   /** Defaults to the real clock and timers. */
   readonly runtime?: Runtime;
+  /** Defaults to calls in libuv's pool. */
+  readonly fileCalls?: FileCalls;
   /**
    * True inside an application's process. The server then has no metrics and no dashboard, and reserves
    * little disk space.

@@ -1,37 +1,38 @@
 import * as fs from 'node:fs';
-import * as fsPromises from 'node:fs/promises';
-import { promisify } from 'node:util';
 import { assert } from '../../base/assert.js';
 import type { Disk, DiskFile } from '../../base/disk.js';
 import { hasCode } from '../../base/thrown.js';
-
-/** The maximum number of buffers per writev call, which is the kernel's IOV_MAX. */
-const writevBuffersMax = 1024;
+import { type FileCalls, pooledCalls, syncDirectory } from '../../base/file_calls.js';
 
 /** Opens an existing file read-only. */
 export async function openReadOnly(path: string): Promise<DiskFile> {
-  return new NodeFile(await openFd(path, fs.constants.O_RDONLY), false);
+  return new NodeFile(pooledCalls, await pooledCalls.open(path, fs.constants.O_RDONLY), false);
 }
 
-const openFd = promisify(fs.open);
-const closeFd = promisify(fs.close);
-const statFd = promisify(fs.fstat);
-const datasyncFd = promisify(fs.fdatasync);
-const readFd = promisify(fs.read);
-
-/** The real file system. Per-batch calls use the callback API of node:fs, which is cheaper than promises. */
+/** The real file system. */
 export class NodeDisk implements Disk {
-  readonly rename = fsPromises.rename;
-  readonly unlink = fsPromises.unlink;
+  readonly #calls: FileCalls;
+
+  constructor(calls = pooledCalls) {
+    this.#calls = calls;
+  }
+
+  rename(from: string, to: string): Promise<void> {
+    return this.#calls.rename(from, to);
+  }
+
+  unlink(path: string): Promise<void> {
+    return this.#calls.unlink(path);
+  }
 
   async open(path: string, options: { create: boolean }): Promise<DiskFile> {
     const flags = fs.constants.O_RDWR | (options.create ? fs.constants.O_CREAT : 0);
-    return new NodeFile(await openFd(path, flags), true);
+    return new NodeFile(this.#calls, await this.#calls.open(path, flags), true);
   }
 
   async list(directory: string): Promise<string[]> {
     try {
-      return (await fsPromises.readdir(directory)).sort();
+      return (await this.#calls.readdir(directory)).sort();
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return [];
       throw error;
@@ -40,7 +41,7 @@ export class NodeDisk implements Disk {
 
   /** Creates the directory and its parents, and syncs their directory entries. */
   async makeDirectory(directory: string): Promise<void> {
-    const first = await fsPromises.mkdir(directory, { recursive: true });
+    const first = await this.#calls.mkdir(directory);
     if (first === undefined) return;
     const parts = directory.split('/');
     for (let n = parts.length - 1; n >= 0; n--) {
@@ -51,41 +52,38 @@ export class NodeDisk implements Disk {
     }
   }
 
-  async syncDirectory(directory: string): Promise<void> {
-    const handle = await fsPromises.open(directory, 'r');
-    try {
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
+  syncDirectory(directory: string): Promise<void> {
+    return syncDirectory(directory, this.#calls);
   }
 
   async space(path: string): Promise<{ freeBytes: number; totalBytes: number }> {
-    const s = await fsPromises.statfs(path);
+    const s = await this.#calls.statfs(path);
     return { freeBytes: s.bavail * s.bsize, totalBytes: s.blocks * s.bsize };
   }
 }
 
 class NodeFile implements DiskFile {
+  readonly #calls: FileCalls;
   readonly #fd: number;
   /** A second descriptor, opened with O_DSYNC. Undefined until first use, and null if unavailable. */
   #syncedFd: number | null | undefined;
   #closed = false;
 
-  constructor(fd: number, isWritable: boolean) {
+  constructor(calls: FileCalls, fd: number, isWritable: boolean) {
+    this.#calls = calls;
     this.#fd = fd;
     this.#syncedFd = isWritable ? undefined : null;
   }
 
   async size(): Promise<number> {
-    return (await statFd(this.#descriptor())).size;
+    return this.#calls.size(this.#descriptor());
   }
 
   write(buffers: readonly Buffer[], position: number): Promise<void> {
     return this.#writeAll(this.#fd, buffers, position);
   }
 
-  /** With O_DSYNC, the write and the sync take one round trip to the thread pool instead of two. */
+  /** With O_DSYNC, the write and the sync take one round trip to another thread instead of two. */
   writeThrough(buffers: readonly Buffer[], position: number): Promise<void> {
     if (this.#syncedFd === undefined && !this.#closed) this.#syncedFd = openSynced(this.#fd);
     if (typeof this.#syncedFd === 'number') return this.#writeAll(this.#syncedFd, buffers, position);
@@ -103,10 +101,8 @@ class NodeFile implements DiskFile {
         else if (written === 0) reject(new Error('the write call wrote 0 bytes'));
         else this.#writeAll(fd, rest, position + written).then(resolve, reject);
       };
-      const only = buffers[0];
-      if (only === undefined) resolve();
-      else if (buffers.length === 1) fs.write(fd, only, 0, only.length, position, done);
-      else fs.writev(fd, buffers.slice(0, writevBuffersMax), position, done);
+      if (buffers.length === 0) resolve();
+      else this.#calls.write(fd, buffers, position, done);
     });
   }
 
@@ -114,7 +110,7 @@ class NodeFile implements DiskFile {
     const buffer = into?.subarray(0, length) ?? Buffer.allocUnsafeSlow(length);
     let filled = 0;
     while (filled < length) {
-      const { bytesRead } = await readFd(this.#descriptor(), buffer, filled, length - filled, position + filled);
+      const bytesRead = await this.#calls.read(this.#descriptor(), buffer.subarray(filled), position + filled);
       if (bytesRead === 0) break;
       filled += bytesRead;
     }
@@ -122,14 +118,15 @@ class NodeFile implements DiskFile {
   }
 
   async datasync(): Promise<void> {
-    await datasyncFd(this.#descriptor());
+    await this.#calls.fdatasync(this.#descriptor());
   }
 
   async close(): Promise<void> {
     this.#checkOpen();
     this.#closed = true;
-    if (typeof this.#syncedFd === 'number') await closeFd(this.#syncedFd);
-    await closeFd(this.#fd);
+    // Node.js tracks a descriptor in the thread that has opened it. This one has nothing left to write.
+    if (typeof this.#syncedFd === 'number') fs.closeSync(this.#syncedFd);
+    await this.#calls.close(this.#fd);
   }
 
   /** Descriptor numbers are reused, so a call after close() could access a different file. */

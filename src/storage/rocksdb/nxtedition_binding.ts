@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from '../../base/assert.js';
 import { loadAddon } from '../accelerator/addon.js';
 import { NativeAccelerator } from '../accelerator/native_accelerator.js';
@@ -130,7 +131,7 @@ class NxteditionDatabase implements Database {
     };
   }
 
-  openView(stepBytes: number): ViewCursor {
+  openView(stepBytes: number, avoidsPool = false): ViewCursor {
     const native = this.#native;
     const iterator = this.#openIterator({
       reverse: false,
@@ -141,7 +142,8 @@ class NxteditionDatabase implements Database {
     });
     return {
       seek: (start) => translateErrors(() => native.iterator_seek(iterator, start)),
-      read: (rowsMax) => this.#readInPool(iterator, rowsMax).catch(rethrow),
+      read: (rowsMax) =>
+        (avoidsPool ? this.#readLater(iterator, rowsMax) : this.#readInPool(iterator, rowsMax)).catch(rethrow),
       close: () => native.iterator_close(iterator),
     };
   }
@@ -160,6 +162,12 @@ class NxteditionDatabase implements Database {
     clearInterval(this.#logTimer);
     this.accelerator?.close();
     return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
+  }
+
+  /** Lets other requests run between the slices of a page. */
+  async #readLater(iterator: NativeIterator, rowsMax: number): Promise<CursorRows> {
+    await nextIteration();
+    return this.#native.iterator_nextv_sync(iterator, rowsMax);
   }
 
   #readInPool(iterator: NativeIterator, rowsMax: number): Promise<CursorRows> {

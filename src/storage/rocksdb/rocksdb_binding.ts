@@ -36,7 +36,7 @@ export interface Database extends DatabaseReader {
    */
   deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void;
   /** One read of the view stops once it has more than `stepBytes`. */
-  openView(stepBytes: number): ViewCursor;
+  openView(stepBytes: number, avoidsPool?: boolean): ViewCursor;
   /**
    * Prepares to flush the write buffer to a new file in level 0, even if the buffer is empty. Call the result
    * until it returns false; each call takes a few milliseconds. RocksDB finishes the flush in the background.
@@ -107,6 +107,8 @@ export interface StorageSettings {
   readonly backgroundJobs?: number;
   /** Uses the accelerator, which must be available (selectAccelerator). Default false. */
   readonly accelerator?: boolean | undefined;
+  /** Syncs and reads views on the storage thread, instead of in libuv's pool. Default false. */
+  readonly avoidsPool?: boolean | undefined;
   /** Frees the space that RocksDB reserves for its first WAL file. Default false. */
   readonly releasesWalSpace?: boolean | undefined;
 }

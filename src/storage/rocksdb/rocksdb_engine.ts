@@ -75,6 +75,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
       readerThreadsMax: options.readerThreadsMax,
       accelerator,
       clock: options.clock ?? 'real',
+      avoidsPool: options.avoidsPool,
       releasesWalSpace: options.releasesWalSpace,
     },
     name: 'skerry-storage',

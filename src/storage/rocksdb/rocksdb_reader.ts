@@ -194,10 +194,10 @@ export class RocksdbView {
   #ahead: Promise<CursorRows> | null = null;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(db: Database, emptySpans: EmptySpans) {
+  constructor(db: Database, emptySpans: EmptySpans, avoidsPool = false) {
     this.#emptySpans = emptySpans.copy();
-    this.#cursor = db.openView(viewSliceBytes);
-    this.#packer = db.accelerator?.openView();
+    this.#cursor = db.openView(viewSliceBytes, avoidsPool);
+    this.#packer = avoidsPool ? undefined : db.accelerator?.openView();
   }
 
   scan(options: RangeScan): Promise<RangePage> {

@@ -2,6 +2,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
+import { blockingCalls, pooledCalls } from '../../base/file_calls.js';
 import type { IngestedRange } from '../accelerator/ingesting_loader.js';
 import { removeAbandonedTables, TableFiles } from '../accelerator/table_files.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
@@ -86,18 +87,20 @@ class Storage {
   readonly #syncs: number[] = [];
   #isSyncing = false;
   #mustReleaseWalSpace: boolean;
+  readonly #avoidsPool: boolean;
 
   constructor(
     db: Database,
     readers: ReaderPool,
     clock: StorageClock,
-    { path: directory, alwaysUsesReaders = false, releasesWalSpace = false }: ThreadSettings,
+    { path: directory, alwaysUsesReaders = false, releasesWalSpace = false, avoidsPool = false }: ThreadSettings,
     isNew: boolean,
   ) {
     this.#db = db;
     this.#directory = directory;
     this.#readers = readers;
     this.#mustReleaseWalSpace = releasesWalSpace;
+    this.#avoidsPool = avoidsPool;
     this.#gets = new PointReads(db, readers, alwaysUsesReaders ? 0 : slowGetMs, clock);
     this.#scans = new LiveScans(db, this.#emptySpans, readers, alwaysUsesReaders ? 0 : slowSeekMs, clock);
     this.#sizes = new SizeMap(toSizeSource(db, this.#scans.reader, clock), readSavedSizes(directory));
@@ -304,7 +307,7 @@ class Storage {
     while (this.#syncs.length > 0) {
       const ids = this.#syncs.splice(0);
       try {
-        const isSynced = await syncWalFiles(this.#directory);
+        const isSynced = await syncWalFiles(this.#directory, this.#avoidsPool ? blockingCalls : pooledCalls);
         // Even an empty write reports an error that RocksDB has met in the background.
         if (this.#failure === null) this.#applier.flush(!isSynced);
       } catch (error) {
@@ -391,7 +394,7 @@ class Storage {
     if (this.#views.size >= openViewsMax) {
       throw new EngineError('tooManyViews', `${openViewsMax} views are open; close one first`);
     }
-    this.#views.set(id, new RocksdbView(this.#db, this.#emptySpans));
+    this.#views.set(id, new RocksdbView(this.#db, this.#emptySpans, this.#avoidsPool));
     return done;
   }
 
