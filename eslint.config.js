@@ -13,6 +13,7 @@ const boundaryFiles = [
   'src/base/package_root.ts',
   'src/base/real_time.ts',
   'src/base/replace_file.ts',
+  'src/base/resident_memory.ts',
   'src/tools/dashboard/vendor/*.d.ts',
 ];
 

@@ -1,6 +1,7 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { realEventLoopMs } from '../src/base/real_time.js';
+import { readResidentBytes } from '../src/base/resident_memory.js';
 import { capacitySampleMs, spareCapacityShare } from './limits.js';
 
 /** Returns a function that says whether this process has the CPU time and the memory for more clients. */
@@ -16,7 +17,7 @@ export function measureSpareCapacity(): () => boolean {
     previous = now;
     const utilization = active / (idle + active);
     const heap = getHeapStatistics();
-    const shares = [utilization, heap.used_heap_size / heap.heap_size_limit, process.memoryUsage.rss() / memoryBytes];
+    const shares = [utilization, heap.used_heap_size / heap.heap_size_limit, readResidentBytes() / memoryBytes];
     hasSpare = Math.max(...shares) < spareCapacityShare;
     return hasSpare;
   };

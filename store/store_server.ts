@@ -5,6 +5,7 @@ import { DirectoryFault } from '../src/model/only_copy.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
 import { type Runtime, type TimerHandle, within } from '../src/base/runtime.js';
+import { readResidentBytes } from '../src/base/resident_memory.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { type LineageOptions, LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
@@ -267,7 +268,7 @@ export class StoreServer {
     // The process of an embedded store belongs to the application.
     if (!isEmbedded && this.#closing === null) {
       this.#memoryWatch = watchProcessMemory(this.#runtime, neededBytes, {
-        readResidentBytes: () => process.memoryUsage.rss(),
+        readResidentBytes,
         makeFrugal: hasAccelerator ? makeAllocatorFrugal : null,
       });
     }
@@ -448,7 +449,7 @@ function shareStreams(...args: ConstructorParameters<typeof OpenStreams>): Share
 
 function processUsage(): { cpuUs: number; residentBytes: number } {
   const { user, system } = process.cpuUsage();
-  return { cpuUs: user + system, residentBytes: process.memoryUsage.rss() };
+  return { cpuUs: user + system, residentBytes: readResidentBytes() };
 }
 
 /** Returns a function that reads the event loop lag since its last call. */

@@ -3,6 +3,7 @@ import { RaftLogError } from '../consensus/log/log_error.js';
 import { describeSalvage, DirectoryFault } from '../model/only_copy.js';
 import { EngineError } from '../storage/engine.js';
 import { DatabaseUnusableError } from './layout.js';
+import { isShortage } from './shortage.js';
 
 /**
  * The servers advise to replace a bad directory with an empty one, which the other servers then fill. This
@@ -11,6 +12,8 @@ import { DatabaseUnusableError } from './layout.js';
 export function adviseOnlyCopy(error: Error, root: string): Error {
   const fault = findFault(error);
   if (fault === null) return error;
+  // RocksDB can report a file that it cannot open as corrupt, whatever the reason.
+  if (isShortage(error)) return fault;
   const isUnsupported = error instanceof EngineError && error.code === 'unsupported';
   const reason = isUnsupported ? 'ENGINE_UNSUPPORTED' : 'DIRECTORY_UNUSABLE';
   return new DatabaseUnusableError(reason, describeFault(fault, root), { cause: error });

@@ -11,6 +11,7 @@ import { libraryRuntime } from '../base/node_runtime.js';
 import { realTimers } from '../base/real_time.js';
 import { type Runtime, sleep } from '../base/runtime.js';
 import { errorMessage, hasCode } from '../base/thrown.js';
+import { backoffMs } from '../base/backoff.js';
 import { SkerryError } from '../client/errors.js';
 import type { Dial } from '../net/rpc/channel.js';
 import {
@@ -23,9 +24,18 @@ import {
   prepareLayout,
   replacedError,
 } from './layout.js';
-import { openTimeoutMsDefault, ownerPollMs, socketPathBytesMax, takeoverRetryMs } from './limits.js';
-import { Owner, type OwnerSettings, releaseLock } from './owner.js';
+import {
+  doubtfulRestartsMax,
+  openTimeoutMsDefault,
+  ownerPollMs,
+  restartDelays,
+  restartMemoryMs,
+  socketPathBytesMax,
+  takeoverRetryMs,
+} from './limits.js';
+import { type Outlook, Owner, type OwnerSettings, releaseLock } from './owner.js';
 import { SocketChannel } from './sockets/socket_channel.js';
+import { checkFreeDescriptors, isShortage } from './shortage.js';
 
 /** The connections of a client do not keep the process alive, so its timers must. */
 const runtime: Runtime = { ...libraryRuntime(), keepAlive: () => realTimers.interval(2 ** 30, () => undefined) };
@@ -85,6 +95,7 @@ async function useAttachment(
  * The link between this thread and a directory. All clients, the owner's too, use the sockets of the
  * directory. Whenever a connection fails, the attachment tries to lock the directory and become the owner.
  * The clients retry meanwhile, and the store deduplicates their writes as after any restart.
+ * Servers that fail for a reason that may pass are replaced in the same way as those of a killed owner.
  */
 class Attachment {
   readonly #settings: OwnerSettings;
@@ -95,9 +106,11 @@ class Attachment {
   #failure: SkerryError | null = null;
   #stopping: Promise<void> | null = null;
   #nextAttemptMs = 0;
-  /** Why the last attempt could not find out whether the directory is locked. */
+  /** Why the last attempt to become the owner failed, if a later one may succeed. */
   #attemptFailure: SkerryError | null = null;
   #wasServed = false;
+  /** The recent failures of the own servers. */
+  #failures = { all: 0, doubtful: 0, lastMs: -Infinity };
 
   constructor(root: string) {
     const { run } = findPaths(root);
@@ -159,14 +172,14 @@ class Attachment {
         await this.#owner?.started;
         if (this.#failure !== null) throw this.#failure;
         if ((await channel.connected(timeoutMs)) === null) return;
-        if (this.#attemptFailure !== null) throw this.#attemptFailure;
+        if (this.#attemptFailure?.retryable === true) throw this.#attemptFailure;
         if (this.#owner === null && runtime.nowMs() >= deadlineMs) break;
         await sleep(runtime, ownerPollMs);
       }
     } finally {
       channel.close();
     }
-    throw unservedError(this.#settings.root);
+    throw this.#attemptFailure ?? unservedError(this.#settings.root);
   }
 
   stop(): Promise<void> {
@@ -182,7 +195,10 @@ class Attachment {
       if (this.#stopping !== null) throw this.#failure ?? new Error('the database was closed');
       return findSocketPath(this.#settings.socketDirectory, address);
     };
-    return new SocketChannel({ findPath, onUnreachable: () => this.#tryToOwn() }, runtime);
+    return new SocketChannel(
+      { findPath, onUnreachable: () => this.#tryToOwn(), explainAbsence: () => this.#attemptFailure?.message },
+      runtime,
+    );
   };
 
   #tryToOwn(): void {
@@ -193,9 +209,10 @@ class Attachment {
       if (!this.isUsable()) return;
       lock = this.#lock();
       if (lock === null) return;
+      checkFreeDescriptors();
       checkUser(this.#settings.root);
       rmSync(findPaths(this.#settings.root).served, { force: true });
-      this.#owner = new Owner(this.#settings, lock, (error) => this.#fail(error));
+      this.#owner = new Owner(this.#settings, lock, (error, outlook) => this.#ownerFailed(error, outlook));
     } catch (error) {
       if (lock !== null) releaseLock(lock);
       // Another owner may be healthy, so the clients continue, and their next failure causes another attempt.
@@ -203,6 +220,20 @@ class Attachment {
       else this.#fail(error);
     }
     this.#nextAttemptMs = runtime.nowMs() + takeoverRetryMs;
+  }
+
+  #ownerFailed(error: DatabaseUnusableError, outlook: Outlook): void {
+    const nowMs = runtime.nowMs();
+    const { all, doubtful } =
+      nowMs - this.#failures.lastMs < restartMemoryMs ? this.#failures : { all: 0, doubtful: 0 };
+    this.#failures = { all: all + 1, doubtful: doubtful + Number(outlook === 'doubtful'), lastMs: nowMs };
+    if (outlook === 'final' || this.#failures.doubtful > doubtfulRestartsMax) {
+      this.#fail(error);
+      return;
+    }
+    this.#attemptFailure = toSkerryError(error, this.#settings.root);
+    this.#nextAttemptMs = nowMs + backoffMs(all, restartDelays, runtime.random());
+    void this.#owner?.exited.then(() => (this.#owner = null));
   }
 
   /** Returns null if another process has the lock. @throws DatabaseUnusableError if that is `skerry serve` */
@@ -233,9 +264,7 @@ class Attachment {
 
 /** Whether this process lacks something that it needs to try the lock, while the directory may be intact. */
 function isInconclusive(error: unknown): boolean {
-  return (
-    error instanceof LockAttemptError || ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM'].some((code) => hasCode(error, code))
-  );
+  return error instanceof LockAttemptError || isShortage(error);
 }
 
 function unservedError(root: string): SkerryError {

@@ -11,12 +11,14 @@ import { sleep } from '../base/runtime.js';
 import { errorMessage, hasCode } from '../base/thrown.js';
 import { PlacementService } from '../gen/skerry/v1/placement.js';
 import { EngineError } from '../storage/engine.js';
+import { RaftLogError } from '../consensus/log/log_error.js';
 import { createIdleRuntime } from './idle_runtime.js';
 import { DatabaseUnusableError, embeddedAddresses, findPaths, identifyDirectory, replacedError } from './layout.js';
 import { directoryCheckMs, serverLockWaitMs, storeSizes, takeoverRetryMs } from './limits.js';
-import type { ThreadReport, OwnerSettings } from './owner.js';
+import type { Outlook, OwnerSettings, ThreadReport } from './owner.js';
 import { describeServeCommand, ServerPair } from './server_pair.js';
 import { createSocketNetwork } from './sockets/socket_network.js';
+import { isShortage } from './shortage.js';
 import { startThreadedCalls } from './threaded_calls.js';
 
 const port = must(parentPort, 'the thread has a parent');
@@ -30,14 +32,21 @@ let isServing = false;
 function fail(error: unknown): never {
   const { reason, message } = classify(error);
   const stack = error instanceof Error ? (error.stack ?? '') : '';
-  port.postMessage({ kind: 'failed', reason, message, stack } satisfies ThreadReport);
+  port.postMessage({ kind: 'failed', reason, message, stack, outlook: judgeOutlook(error) } satisfies ThreadReport);
   process.exit(1);
+}
+
+function judgeOutlook(error: unknown): Outlook {
+  // The message decides, because the application's thread gets nothing else.
+  if (isShortage(classify(error))) return 'passing';
+  if (error instanceof DatabaseUnusableError) return error.cause instanceof EngineError ? 'doubtful' : 'final';
+  return isServing || isLocked(error) ? 'final' : 'doubtful';
 }
 
 function classify(error: unknown): DatabaseUnusableError {
   if (error instanceof DatabaseUnusableError) return error;
   if (hasCode(error, 'ENOENT') && identifyDirectory(paths.run) !== directoryId) return replacedError(root);
-  const message = errorMessage(error);
+  const message = errorMessage(error instanceof RaftLogError ? (error.cause ?? error) : error);
   if (isServing) {
     const remedy = 'remove the cause, and open it again';
     return new DatabaseUnusableError('DATABASE_FAILED', `the database in ${root} has stopped (${message}): ${remedy}`);

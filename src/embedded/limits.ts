@@ -2,6 +2,14 @@ const mebibyte = 1024 * 1024;
 
 /** The pause between attempts to lock a directory whose owner does not respond. Each attempt runs flock. */
 export const takeoverRetryMs = 200;
+/** The pauses between the starts of servers that keep failing. A start costs about a second of CPU time. */
+export const restartDelays = { firstMs: 2 * takeoverRetryMs, maxMs: 4_000 } as const;
+/** The restarts in a row after failures that are no evident shortage. The next failure is final. */
+export const doubtfulRestartsMax = 2;
+/** Failures that are further apart than this do not count as a row. */
+export const restartMemoryMs = 30_000;
+/** The free descriptors that a process needs to become the owner. A small database uses fewer. */
+export const startDescriptors = 64;
 /** How often open() checks whether another owner has begun to serve. */
 export const ownerPollMs = 20;
 /** The default of `connectTimeoutMs`. Another process may be recovering a large database. */

@@ -3,6 +3,7 @@ import type { DirectoryLock } from '../base/locks/directory_lock.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { DatabaseUnusableError, type UnusableReason } from './layout.js';
 import { closeMsMax } from './limits.js';
+import { isShortage } from './shortage.js';
 
 export interface OwnerSettings {
   readonly root: string;
@@ -11,9 +12,24 @@ export interface OwnerSettings {
   readonly directoryId: string;
 }
 
+/**
+ * Whether another start can succeed after a failure.
+ *
+ * - `passing`: it can, once a shortage has ended.
+ * - `doubtful`: it may. A start rebuilds a corrupt engine, and a shortage can show as any error of a start.
+ * - `final`: it cannot, or must not be tried, as after a failed sync.
+ */
+export type Outlook = 'passing' | 'doubtful' | 'final';
+
 export type ThreadReport =
   | { readonly kind: 'ready' }
-  | { readonly kind: 'failed'; readonly reason: UnusableReason; readonly message: string; readonly stack: string };
+  | {
+      readonly kind: 'failed';
+      readonly reason: UnusableReason;
+      readonly message: string;
+      readonly stack: string;
+      readonly outlook: Outlook;
+    };
 
 /**
  * Runs the servers of a locked directory in their own thread. The thread keeps their exceptions from the
@@ -29,25 +45,34 @@ export class Owner {
   #isStopping = false;
 
   /** Takes over the lock. `onFailure` is called at most once. */
-  constructor(settings: OwnerSettings, lock: DirectoryLock, onFailure: (error: DatabaseUnusableError) => void) {
+  constructor(
+    settings: OwnerSettings,
+    lock: DirectoryLock,
+    onFailure: (error: DatabaseUnusableError, outlook: Outlook) => void,
+  ) {
     // The application's flags, such as --input-type or a loader, may be invalid for this thread.
     const options = { workerData: settings, name: 'skerry-embedded', execArgv: [] };
     const worker = (this.#worker = new Worker(new URL('./embedded_thread.js', import.meta.url), options));
     let hasFailed = false;
     let endStart = (): void => undefined;
     this.started = new Promise((resolve) => (endStart = resolve));
-    const fail = (reason: UnusableReason, message: string, stack = ''): void => {
+    const fail = (reason: UnusableReason, message: string, outlook: Outlook, stack = ''): void => {
       if (hasFailed) return;
       hasFailed = true;
       const error = new DatabaseUnusableError(reason, message);
       if (stack !== '') error.stack = stack;
-      onFailure(error);
+      onFailure(error, outlook);
       endStart();
     };
     const failUnexpectedly = (cause: string, stack?: string): void =>
-      fail('DATABASE_FAILED', `the database in ${settings.root} has stopped (${cause}): open it again`, stack);
+      fail(
+        'DATABASE_FAILED',
+        `the database in ${settings.root} has stopped (${cause}): open it again`,
+        isShortage(cause) ? 'passing' : 'doubtful',
+        stack,
+      );
     worker.on('message', (report: ThreadReport) => {
-      if (report.kind === 'failed') fail(report.reason, report.message, report.stack);
+      if (report.kind === 'failed') fail(report.reason, report.message, report.outlook, report.stack);
       else if (!this.#isStopping) worker.unref();
       endStart();
     });

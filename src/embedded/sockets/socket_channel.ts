@@ -20,6 +20,8 @@ export interface SocketTarget {
   findPath(): string;
   /** Called when an attempt to connect has failed. */
   onUnreachable?(): void;
+  /** Returns why no process serves the socket, if that is known. */
+  explainAbsence?(): string | undefined;
 }
 
 /** The caller's side of call_format.ts. Its connections do not keep the process alive. */
@@ -98,7 +100,7 @@ export class SocketChannel implements RpcChannel {
   }
 
   #open(): Connection {
-    const connection = new Connection(this.#connect(), () => this.#connections.delete(connection));
+    const connection = new Connection(this.#connect(), this.#target, () => this.#connections.delete(connection));
     this.#connections.add(connection);
     void connection.opened.then(({ problem }) => {
       if (problem !== null && !this.#isClosed) this.#target.onUnreachable?.();
@@ -129,14 +131,14 @@ class Connection {
   #decode: (bytes: Buffer) => unknown = (bytes) => bytes;
   #status: GrpcStatus | null = null;
 
-  constructor(socket: Socket, onClose: () => void) {
+  constructor(socket: Socket, target: SocketTarget, onClose: () => void) {
     this.#socket = socket;
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('drain', () => this.#handlers?.drained?.());
     socket.on('end', () => this.abort('the owner of the database has closed the connection'));
     socket.on('error', (error) => {
       const isAbsent = hasCode(error, 'ENOENT') || hasCode(error, 'ECONNREFUSED');
-      this.abort(isAbsent ? 'no process serves the database yet' : error.message);
+      this.abort(isAbsent ? (target.explainAbsence?.() ?? 'no process serves the database yet') : error.message);
     });
     this.opened = new Promise((resolve) => {
       socket.once('connect', () => resolve({ problem: null }));

@@ -3,6 +3,7 @@ import { arch, release, totalmem, type as systemName } from 'node:os';
 import type { Frontend, RedisSession, SessionCommands } from '../frontend.js';
 import { RedisError, type Reply, Verbatim } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
+import { readResidentBytes } from '../../../base/resident_memory.js';
 import { listClients } from './clients.js';
 import type { RedisCaller } from './command.js';
 
@@ -47,7 +48,7 @@ function formatBytes(bytes: number): string {
 }
 
 function describeMemory(): Fields {
-  const resident = process.memoryUsage.rss();
+  const resident = readResidentBytes();
   const peak = Math.max(process.resourceUsage().maxRSS * 1024, resident);
   return {
     used_memory: resident,
