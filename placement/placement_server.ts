@@ -366,11 +366,12 @@ export class PlacementServer {
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {
     const found = await loadIdentity(config.dataDir);
     if (found?.superseded === true) throw supersededError(config.dataDir);
+    // A new random id would rewrite the identity at each start, and a file watcher would restart the process.
+    const { newTransportId } = this.#options;
+    const transportId = newTransportId === undefined ? undefined : (found?.transportId ?? newTransportId);
     const membership =
       recoveredMember(config, found) ??
-      (config.join.length === 0
-        ? firstMember(config, this.#options.newTransportId)
-        : await this.#joiningMember(config, found));
+      (config.join.length === 0 ? firstMember(config, transportId) : await this.#joiningMember(config, found));
     const { memberId, origin, members } = membership;
     const directory = await prepareDataDirectory(config.dataDir, memberId, origin);
     this.#identity = directory.identity;

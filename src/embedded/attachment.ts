@@ -30,11 +30,11 @@ import {
   ownerPollMs,
   restartDelays,
   restartMemoryMs,
-  socketPathBytesMax,
   takeoverRetryMs,
 } from './limits.js';
 import { type Outlook, Owner, type OwnerSettings, releaseLock } from './owner.js';
 import { SocketChannel } from './sockets/socket_channel.js';
+import { shortenSocketDirectory } from './sockets/short_path.js';
 import { checkFreeDescriptors, isShortage } from './shortage.js';
 
 /** The connections of a client do not keep the process alive, so its timers must. */
@@ -114,10 +114,7 @@ class Attachment {
 
   constructor(root: string) {
     const { run } = findPaths(root);
-    const isLinux = process.platform === 'linux';
-    if (!isLinux && Buffer.byteLength(findSocketPath(run, embeddedAddresses.placement)) > socketPathBytesMax) {
-      throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${root} is too long for a socket: use a shorter path`);
-    }
+    const shortPath = findShortPath(root);
     const directoryId = identifyDirectory(run);
     const descriptor = (this.#descriptor = openSync(run, 'r'));
     try {
@@ -128,7 +125,7 @@ class Attachment {
       throw error;
     }
     // The path of a socket has only about 100 bytes.
-    this.#settings = { root, directoryId, socketDirectory: isLinux ? `/proc/self/fd/${descriptor}` : run };
+    this.#settings = { root, directoryId, socketDirectory: shortPath ?? `/proc/self/fd/${descriptor}` };
     attachments.set(root, this);
   }
 
@@ -193,7 +190,7 @@ class Attachment {
   readonly #dial: Dial = (address) => {
     const findPath = (): string => {
       if (this.#stopping !== null) throw this.#failure ?? new Error('the database was closed');
-      return findSocketPath(this.#settings.socketDirectory, address);
+      return findSocketPath(findShortPath(this.#settings.root) ?? this.#settings.socketDirectory, address);
     };
     return new SocketChannel(
       { findPath, onUnreachable: () => this.#tryToOwn(), explainAbsence: () => this.#attemptFailure?.message },
@@ -260,6 +257,11 @@ class Attachment {
     for (const onFailure of this.#users) onFailure(failure);
     void this.stop();
   }
+}
+
+/** Returns null on Linux, where an open directory has a short name in /proc. */
+function findShortPath(root: string): string | null {
+  return process.platform === 'linux' ? null : shortenSocketDirectory(findPaths(root).run);
 }
 
 /** Whether this process lacks something that it needs to try the lock, while the directory may be intact. */

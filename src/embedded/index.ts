@@ -24,6 +24,7 @@
  * @module
  */
 import { fileURLToPath } from 'node:url';
+import { resolve } from 'node:path';
 import { checkOptionNames } from '../client/core/arguments.js';
 import { toCoreOptions } from '../client/core/connect_options.js';
 import type { KeyspaceClient } from '../client/core/keyspace_client.js';
@@ -33,7 +34,7 @@ import { codecs } from '../client/kv/codecs.js';
 import { createScope, Kv, type KvOptions } from '../client/kv/kv.js';
 import { ValueCodec } from '../client/kv/value_codec.js';
 import { attach, type EmbeddedHandle } from './attachment.js';
-import { embeddedAddresses } from './layout.js';
+import { embeddedAddresses, hasStore, isDatabase } from './layout.js';
 import { openTimeoutMsDefault } from './limits.js';
 
 const optionNames = [
@@ -53,23 +54,29 @@ const optionNames = [
  * The options of `connect()` that apply to a directory. A missing keyspace is created. `connectTimeoutMs`
  * limits the wait for another process that is opening the directory, and defaults to 60 s.
  */
-export type OpenOptions<T = unknown> = Pick<KvOptions<T>, (typeof optionNames)[number]>;
+export type OpenOptions<T = unknown> = Pick<KvOptions<T>, (typeof optionNames)[number]> & {
+  /** If false, open() fails with the reason DATABASE_MISSING instead of creating a database. */
+  readonly create?: boolean | undefined;
+};
 
 /**
  * Opens the database in a directory, which is created if it is missing. Any number of processes of one user
  * may open it at the same time. The database keeps the process alive only while a call, watch, lock, lease or
  * consumer is open, so close() is optional. See docs/embedded.md.
  * @throws SkerryError INVALID_ARGUMENT, or FAILED_PRECONDITION with the reason DIRECTORY_UNUSABLE,
- * DIRECTORY_IN_USE, DIRECTORY_SERVED, JOINED_CLUSTER, ENGINE_UNSUPPORTED or DATABASE_FAILED
+ * DIRECTORY_IN_USE, DIRECTORY_SERVED, JOINED_CLUSTER, ENGINE_UNSUPPORTED, DATABASE_MISSING or DATABASE_FAILED
  */
 export async function open<T = unknown>(directory: string | URL, options: OpenOptions<T> = {}): Promise<Kv<T>> {
-  checkOptionNames(options, new Set(optionNames));
-  const { codec, keyspace = 'default', ...others } = options;
+  checkOptionNames(options, new Set([...optionNames, 'create']));
+  const { codec, keyspace = 'default', create = true, ...others } = options;
+  if (typeof create !== 'boolean') throw invalidArgument('create', 'WRONG_TYPE', 'create must be true or false');
   const clientOptions = { ...others, keyspace };
   const values = new ValueCodec(codec ?? codecs.json, null);
   // Invalid options must not leave a new directory behind.
   toCoreOptions({ ...clientOptions, placement: embeddedAddresses.placement });
-  const database = await attach(toPath(directory), options.connectTimeoutMs ?? openTimeoutMsDefault);
+  const path = toPath(directory);
+  if (!create) checkExists(path);
+  const database = await attach(path, options.connectTimeoutMs ?? openTimeoutMsDefault);
   const client = await connectTo(database, clientOptions);
   client.onClose = () => database.release();
   const scope = createScope(client, values);
@@ -100,6 +107,13 @@ async function connectTo(
     await database.release();
     throw database.explain(error);
   }
+}
+
+function checkExists(path: string): void {
+  if (isDatabase(path) || hasStore(path)) return;
+  const problem = `there is no database that this user can read in ${resolve(path)}`;
+  const details = { reason: 'DATABASE_MISSING' };
+  throw new SkerryError('FAILED_PRECONDITION', `${problem}: correct the path, or omit create: false`, { details });
 }
 
 function toPath(directory: unknown): string {

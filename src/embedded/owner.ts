@@ -4,6 +4,7 @@ import { type Runtime, within } from '../base/runtime.js';
 import { DatabaseUnusableError, type UnusableReason } from './layout.js';
 import { closeMsMax } from './limits.js';
 import { isShortage } from './shortage.js';
+import { toThreadEnvironment } from './thread_environment.js';
 
 export interface OwnerSettings {
   readonly root: string;
@@ -51,7 +52,12 @@ export class Owner {
     onFailure: (error: DatabaseUnusableError, outlook: Outlook) => void,
   ) {
     // The application's flags, such as --input-type or a loader, may be invalid for this thread.
-    const options = { workerData: settings, name: 'skerry-embedded', execArgv: [] };
+    const options = {
+      workerData: settings,
+      name: 'skerry-embedded',
+      execArgv: [],
+      env: toThreadEnvironment(process.env),
+    };
     const worker = (this.#worker = new Worker(new URL('./embedded_thread.js', import.meta.url), options));
     let hasFailed = false;
     let endStart = (): void => undefined;

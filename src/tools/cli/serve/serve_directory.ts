@@ -11,7 +11,8 @@ import { readStoreIdentity } from '../../../../store/store_directory.js';
 import { ConfigError } from '../../../base/config/config_schema.js';
 import { exitCodes } from '../../../base/config/exit_codes.js';
 import { type DirectoryLock, lockStoreDirectory } from '../../../base/locks/directory_lock.js';
-import { checkUser, DatabaseUnusableError, findPaths, prepareLayout } from '../../../embedded/layout.js';
+import type { Logger } from '../../../base/logger.js';
+import { checkUser, DatabaseUnusableError, findPaths, isDatabase, prepareLayout } from '../../../embedded/layout.js';
 import { describeServeCommand, ServerPair } from '../../../embedded/server_pair.js';
 import { machineLabelKey } from '../../../model/store_labels.js';
 import { type OwnProcess, runServer, type Server } from '../../../server/run_server.js';
@@ -56,6 +57,8 @@ class ServedDirectory implements Server {
   readonly #root: string;
   readonly #address: string;
   readonly #servers: ServerPair;
+  readonly #logger: Logger;
+  #isNew = false;
   #lock: DirectoryLock | null = null;
 
   /** @throws ConfigError */
@@ -86,6 +89,7 @@ class ServedDirectory implements Server {
       throw new DatabaseUnusableError('JOINED_CLUSTER', `${root} has joined a cluster ${difference}: run ${command}`);
     };
     this.#root = root;
+    this.#logger = logger;
     this.#address = address;
     this.#servers = new ServerPair({ root, network: tcpNetwork, logger, fatal, removed, checkState, placement, store });
   }
@@ -96,14 +100,20 @@ class ServedDirectory implements Server {
     this.#lock = lockStoreDirectory(this.#root);
     const { served } = findPaths(this.#root);
     writeFileSync(served, this.#address);
+    this.#isNew = !isDatabase(this.#root);
     await this.#servers.start();
+    if (this.#isNew)
+      this.#logger.warn(
+        {},
+        `created a new, empty database in ${this.#root}: if you expected data there, check the path`,
+      );
     // The configured port may have been 0.
     writeFileSync(served, this.#servers.placement.address);
   }
 
   ready(): object {
     const { placement, store } = this.#servers;
-    return { placement: placement.address, dashboard: placement.dashboardUrl, ...store.ready() };
+    return { placement: placement.address, dashboard: placement.dashboardUrl, ...store.ready(), created: this.#isNew };
   }
 
   isDiskStalled(): boolean {
