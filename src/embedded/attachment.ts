@@ -35,7 +35,7 @@ import {
 import { type Outlook, Owner, type OwnerSettings, releaseLock } from './owner.js';
 import { SocketChannel } from './sockets/socket_channel.js';
 import { shortenSocketDirectory } from './sockets/short_path.js';
-import { checkFreeDescriptors, isShortage } from './shortage.js';
+import { findDescriptorShortage, isShortage } from './shortage.js';
 
 /** The connections of a client do not keep the process alive, so its timers must. */
 const runtime: Runtime = { ...libraryRuntime(), keepAlive: () => realTimers.interval(2 ** 30, () => undefined) };
@@ -206,7 +206,8 @@ class Attachment {
       if (!this.isUsable()) return;
       lock = this.#lock();
       if (lock === null) return;
-      checkFreeDescriptors();
+      const shortage = findDescriptorShortage();
+      if (shortage !== null) throw shortage;
       checkUser(this.#settings.root);
       rmSync(findPaths(this.#settings.root).served, { force: true });
       this.#owner = new Owner(this.#settings, lock, (error, outlook) => this.#ownerFailed(error, outlook));
@@ -223,7 +224,8 @@ class Attachment {
     const nowMs = runtime.nowMs();
     const { all, doubtful } =
       nowMs - this.#failures.lastMs < restartMemoryMs ? this.#failures : { all: 0, doubtful: 0 };
-    this.#failures = { all: all + 1, doubtful: doubtful + Number(outlook === 'doubtful'), lastMs: nowMs };
+    const isDoubtful = outlook === 'doubtful' && findDescriptorShortage() === null;
+    this.#failures = { all: all + 1, doubtful: doubtful + Number(isDoubtful), lastMs: nowMs };
     if (outlook === 'final' || this.#failures.doubtful > doubtfulRestartsMax) {
       this.#fail(error);
       return;

@@ -1,6 +1,6 @@
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
-import { errorMessage } from '../base/thrown.js';
+import { errorMessage, toError } from '../base/thrown.js';
 import { startDescriptors } from './limits.js';
 
 /** RocksDB and the threads pass on only the text of a system error. */
@@ -13,14 +13,16 @@ export function isShortage(thrown: unknown): boolean {
 }
 
 /**
- * A process without descriptors must leave the directory to another one. Its start would fail with
- * misleading errors, such as a missing module.
- * @throws Error EMFILE or ENFILE
+ * Returns an error if the process lacks the descriptors for a start, which could then fail with misleading
+ * errors, such as a missing module.
  */
-export function checkFreeDescriptors(): void {
+export function findDescriptorShortage(): Error | null {
   const held: number[] = [];
   try {
     while (held.length < startDescriptors) held.push(openSync(devNull, 'r'));
+    return null;
+  } catch (error) {
+    return isShortage(error) ? toError(error) : null;
   } finally {
     for (const descriptor of held) closeSync(descriptor);
   }
