@@ -222,12 +222,15 @@ export class RawNode {
   }
 
   /**
-   * Returns true if this replica is the leader and holds a lease. The state machine may then serve a
-   * linearizable read that arrived before this call, once it has applied up to `commit`.
+   * Returns true if this replica is the leader, and holds a lease or needs none. The state machine may then
+   * serve a linearizable read that arrived before this call, once it has applied up to `commit`.
    */
   canServeLeaseReads(): boolean {
     const { leadership } = this.#core;
-    return leadership !== null && canServeFromLease(this.#core, leadership);
+    if (leadership === null) return false;
+    // A sole voter needs no lease, because it would confirm a round by itself.
+    if (leadership.peers.isSoleVoter(this.#core.id)) return leadership.ownTermCommitted;
+    return canServeFromLease(this.#core, leadership);
   }
 
   /** The target of the leadership transfer in progress, or 0. */

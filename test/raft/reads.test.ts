@@ -79,6 +79,12 @@ void t.test('the only voter serves reads by itself', (t) => {
   t.end();
 });
 
+void t.test('only a sole voter may read immediately without a lease', (t) => {
+  const mayRead = [1, 2, 3].map((voters) => new Group(voters).elect(1).node.canServeLeaseReads());
+  t.strictSame(mayRead, [true, false, false]);
+  t.end();
+});
+
 void t.test('no read is served before an entry of the leader’s own term is committed (Raft §8)', (t) => {
   for (const options of [{}, lease]) {
     const group = new Group(3, options);

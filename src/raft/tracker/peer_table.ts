@@ -31,6 +31,10 @@ export class PeerTable {
     return this.#members;
   }
 
+  isSoleVoter(id: number): boolean {
+    return this.#incoming.length === 1 && this.#outgoing.length === 0 && this.#incoming[0]?.id === id;
+  }
+
   find(id: number): Progress | null {
     for (const peer of this.#members) if (peer.id === id) return peer;
     return null;
