@@ -64,7 +64,15 @@ export const nightlyParts = {
   },
   embedded: {
     subject: 'the embedded database: its host process, takeovers, power cuts and growth',
-    files: ['embedded/guest.', 'embedded/takeover.', 'embedded/growth.', 'embedded/mishaps.'],
+    files: [
+      'embedded/guest.',
+      'embedded/takeover.',
+      'embedded/growth.',
+      'embedded/mishaps.',
+      'embedded/damage.',
+      'embedded/hosts.',
+      'embedded/transfers.',
+    ],
   },
   tools: {
     subject: 'the benchmarks, the playground and the dashboard',

@@ -28,8 +28,8 @@ export class Program {
   isRunning = true;
   readonly #child: ChildProcessWithoutNullStreams;
 
-  constructor(t: Owner, args: readonly string[], cwd = packageRoot) {
-    const child = (this.#child = spawn(process.execPath, args, { cwd }));
+  constructor(t: Owner, args: readonly string[], cwd = packageRoot, env: NodeJS.ProcessEnv = {}) {
+    const child = (this.#child = spawn(process.execPath, args, { cwd, env: { ...process.env, ...env } }));
     createInterface({ input: child.stdout }).on('line', (line) => this.lines.push(line));
     child.stderr.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
     this.exited = once(child, 'close').then(() => {
@@ -71,12 +71,32 @@ export class Program {
  * Runs a module that has `open`, `directory` and `inputEnded()`. It imports the package by its name, and its
  * flag --input-type is invalid for a thread that inherits it.
  */
-export function startProgram(t: Owner, directory: string, source: string, cwd?: string): Program {
+export function startProgram(
+  t: Owner,
+  directory: string,
+  source: string,
+  cwd?: string,
+  env?: NodeJS.ProcessEnv,
+): Program {
   const prelude = `import { open } from 'skerry/embedded';
     const directory = ${JSON.stringify(directory)};
     const inputEnded = () => new Promise((resolve) => process.stdin.resume().on('end', resolve));`;
-  return new Program(t, ['--input-type=module', '-e', `${prelude}\n${source}`], cwd);
+  return new Program(t, ['--input-type=module', '-e', `${prelude}\n${source}`], cwd, env);
 }
+
+/** Gives a program `exhaust(ms)`, which takes every free descriptor for that time. */
+export const descriptorFaults = `import { execFileSync } from 'node:child_process';
+  import { closeSync, openSync } from 'node:fs';
+  execFileSync('prlimit', ['--nofile=512', '--pid', String(process.pid)]);
+  const exhaust = async (ms) => {
+    const held = [];
+    const take = () => { try { for (;;) held.push(openSync('/dev/null')); } catch {} };
+    take();
+    const timer = setInterval(take, 5);
+    await new Promise((resolve) => setTimeout(resolve, ms));
+    clearInterval(timer);
+    for (const descriptor of held) closeSync(descriptor);
+  };`;
 
 /** Starts a program that keeps the directory open until its input ends. */
 export async function startHolder(t: Owner, directory: string): Promise<Program> {
