@@ -1,4 +1,5 @@
 import { quoteShellWord } from '../base/shell_word.js';
+import { toError } from '../base/thrown.js';
 
 /**
  * What is wrong with a data directory, without a remedy. It is the `cause` of an error that advises to
@@ -12,6 +13,12 @@ export class DirectoryFault extends Error {
     super(problem, options);
     this.kind = kind;
   }
+}
+
+/** Returns the message of an error without its advice to replace the server. */
+export function describeProblem(thrown: unknown): string {
+  const { cause, message } = toError(thrown);
+  return cause instanceof DirectoryFault ? cause.message : message;
 }
 
 /** The remedy for damaged data that has no other copy. `root` is the directory of an embedded database. */

@@ -6,6 +6,9 @@ import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { type Kv, SkerryError } from '../../src/client/index.js';
 import { open } from '../../src/embedded/index.js';
+import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
+import { replicaRange } from '../../src/storage/keys.js';
+import { readStoreIdentity } from '../../store/store_directory.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { newPath, Program, skerry } from './support.js';
@@ -70,6 +73,22 @@ t.test('after a flipped bit, the intact keys stay readable, and the named comman
     await readAll(kv),
     outcomes.map((outcome) => outcome === true),
   );
+});
+
+t.test('the entries are salvaged although a rebuild has lost the record of their shard', async (t) => {
+  const directory = copyOriginal(t);
+  const path = join(directory, 'store/engine');
+  const binding = readStoreIdentity(join(directory, 'store'))?.engineBinding;
+  const engine = await openRocksdbEngine({ path, binding, onFatal: (error) => t.error(error) });
+  const batch = engine.newBatch();
+  const { start, end } = replicaRange();
+  batch.deleteRange(start, end);
+  await engine.write(batch);
+  await engine.close();
+  writeFileSync(join(path, 'LOST'), `${start.toString('hex')}\n${end.toString('hex')}`);
+  await assertRejects(t, open(directory), { message: /lost the records of its shards.*store salvage/ });
+  const { stderr } = await runSkerry(['store', 'salvage', directory, '--to', newPath(t)]);
+  t.match(stderr, new RegExp(`has ${values.length} entries; ranges: 0 missing, 1 corrupt`));
 });
 
 const faults: Record<string, (directory: string) => void> = {

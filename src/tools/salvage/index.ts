@@ -23,6 +23,7 @@ import type { DirectoryLock } from '../../base/locks/directory_lock.js';
 import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { EngineError } from '../../storage/engine.js';
+import { describeProblem } from '../../model/only_copy.js';
 import { findLatestCatalog, listKeyspaces } from './catalog.js';
 import { byProgress, type ReplayedReplica, replayShards } from './replay_shards.js';
 import type { TransactionCounts } from './resolve_transactions.js';
@@ -134,7 +135,7 @@ class SalvageRun {
     const placement = await readPlacementState(members, this.#workPath, this.#warn);
     if (placement !== null && placement.state.clusterId !== clusterId)
       throw differentClusters('the stores', 'placement');
-    const replayed = await this.#replay();
+    const replayed = await this.#replay(placement?.state);
     const latest = await findLatestCatalog(placement, this.#stores, this.#warn);
     const replicas = sortByPreference(replayed, latest);
     const shards = replicas.map(({ machine }) => machine.shard);
@@ -171,8 +172,8 @@ class SalvageRun {
       } catch (error) {
         // The data is intact, and another machine can read it.
         if (error instanceof EngineError && error.code === 'unsupported')
-          throw new SalvageError('UNREADABLE', `${source.path}: ${error.message}`);
-        this.#warn(`${source.path} is skipped: ${errorMessage(error)}`);
+          throw new SalvageError('UNREADABLE', `${source.path}: ${describeProblem(error)}`);
+        this.#warn(`${source.path} is skipped: ${describeProblem(error)}`);
       }
     }
     const [first] = this.#stores;
@@ -184,9 +185,10 @@ class SalvageRun {
    * Applies the logs. A corrupt table file can stop all writes to an engine, which then also rejects reads.
    * Such a store is opened again, and its replicas are read as they were on disk.
    */
-  async #replay(): Promise<ReplayedReplica[]> {
+  async #replay(placement: ClusterState | undefined): Promise<ReplayedReplica[]> {
     const unwritable = new Set<StoppedStore>();
     for (;;) {
+      for (const store of this.#stores) store.addUnrecorded(placement?.shards.all() ?? []);
       const replicas = await replayShards(this.#stores, unwritable);
       let hasFailed = false;
       for (const [at, store] of this.#stores.entries()) {

@@ -2,6 +2,7 @@ import { PlacementStateMachine } from '../../../placement/group/placement_state_
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
 import { errorMessage } from '../../base/thrown.js';
 import { type ConfState, EntryType } from '../../raft/message.js';
+import { describeProblem } from '../../model/only_copy.js';
 import { findCommitPoint } from './commit_point.js';
 import { closeEngineCopy, openEngineCopy } from './engine_copy.js';
 import { SalvageError } from './salvage_error.js';
@@ -44,7 +45,7 @@ export async function readPlacementState(
       for (const problem of log.problems) warn(`${source.path}: ${problem}`);
       await loadMember(source, log, workPath).then(
         (member) => members.push(member),
-        (error: unknown) => warn(`${source.path} is skipped: ${errorMessage(error)}`),
+        (error: unknown) => warn(`${source.path} is skipped: ${describeProblem(error)}`),
       );
     }
     const copy = members.length === 0 ? null : await replayMembers(members, warn);

@@ -10,6 +10,7 @@ import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import type { Engine, Row } from '../../storage/engine.js';
 import { keyedRanges, replicaRange, type RowRange, sessionRange, readShardId } from '../../storage/keys.js';
+import { isLost } from '../../storage/rocksdb/rebuild.js';
 import { type ReplicaRecord, ReplicaState } from '../../gen/skerry/v1/kv.js';
 import type { Shard } from '../../gen/skerry/v1/meta.js';
 import { hostLimits } from '../../consensus/host/limits.js';
@@ -19,6 +20,7 @@ import { confStateAfter } from '../../raft/confchange/apply_conf_change.js';
 import { decodeConfChange } from '../../raft/confchange/conf_change.js';
 import { type LogEntry, EntryType } from '../../raft/message.js';
 import type { Command } from '../../net/wire/entry_codec.js';
+import { isOnlyCopy, replicaOn } from '../../model/shard_rules.js';
 import type { DecodedPayload, StoreFormat } from './directory_format.js';
 import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
 import { replayBacklogBytes } from './limits.js';
@@ -75,6 +77,18 @@ export class StoppedStore {
     this.#runtime = runtime;
     this.#lostRows = lostRows;
     this.host = new ReplayHost(source.id, engine, runtime, (machine) => this.#add(machine, null));
+  }
+
+  /** Takes the descriptors of only copies from placement if a rebuild lost the store's own records. */
+  addUnrecorded(shards: Iterable<Shard>): void {
+    if (this.#lostRows === null || !isLost(replicaRange(), this.#lostRows)) return;
+    for (const shard of shards) {
+      const replicaId = replicaOn(shard, this.source.id)?.replicaId ?? 0;
+      const isRecorded = this.#replicas.has(shard.shardId) || this.#tombstones.has(shard.shardId);
+      if (isRecorded || !isOnlyCopy(shard, replicaId)) continue;
+      const spec = { replicaId, shard, phase: 'normal', applied: initialPosition, state: new ShardState() } as const;
+      this.#add(new ShardStateMachine(this.host, spec), 'a rebuild of the engine lost its record');
+    }
   }
 
   /** The replicas that have rows, except those that a merge has absorbed. */
