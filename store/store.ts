@@ -60,7 +60,7 @@ import type { StoreParts } from './store_parts.js';
 export class Store {
   readonly replicas: Replicas;
   /** The lost rows of only copies, which the next start must get as `lostRows` again. */
-  readonly holes: readonly RowRange[];
+  holes: readonly RowRange[] = [];
   readonly kv: KvService;
   readonly memory: StoreMemory;
   readonly multi: MultiRaft<WriteOutcome>;
@@ -94,7 +94,8 @@ export class Store {
     const holes = await findHoles(given);
     const ranges = listHoles(holes);
     const parts = holes.size === 0 ? given : { ...given, engine: withHoles(given.engine, ranges) };
-    const store = new Store(parts, ranges);
+    const store = new Store(parts);
+    store.holes = ranges;
     await store.addresses.load();
     await store.catalog.load();
     await store.replicas.leaderRanks.load();
@@ -109,8 +110,7 @@ export class Store {
     return store;
   }
 
-  private constructor(parts: StoreParts, holes: readonly RowRange[]) {
-    this.holes = holes;
+  private constructor(parts: StoreParts) {
     this.#parts = parts;
     this.memory = parts.memory;
     const { runtime, logger } = parts;
@@ -179,12 +179,11 @@ export class Store {
     this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     this.#wallFollower = new WallFollower({ ...parts, clock, replicas, fatal });
-    const recovery = new ReplicaRecovery({ ...parts, replicas, multi });
     this.session = new PlacementSession({
       ...parts,
       reports: this.#reports,
       executor: new CommandExecutor(replicas, {
-        recovery,
+        recovery: new ReplicaRecovery({ ...parts, replicas, multi }),
         timeRepair: this.timeRepair,
         merges: this.#merges,
         staleReplicas: this.#staleReplicas,

@@ -182,10 +182,8 @@ export class StoreServer {
     const memory = this.#divideMemory(accelerator);
     const path = directory.enginePath;
     const engineSettings = { ...config.engine, ...sizeEngine(memory), binding, accelerator, onFatal: fatal };
-    this.#engine = await openEngine(
-      { ...engineSettings, path, releasesWalSpace: isEmbedded, avoidsPool: isEmbedded },
-      logger,
-    );
+    const hosting = { releasesWalSpace: isEmbedded, avoidsPool: isEmbedded };
+    this.#engine = await openEngine({ ...engineSettings, ...hosting, path }, logger);
     const { segmentBytes, cacheBytes = memory.log_cache.bytesMax, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });

@@ -488,7 +488,7 @@ export class ClusterView {
     return this.report(storeId)?.diskFull !== true && !this.links.isUnreachable(storeId);
   }
 
-  /** Whether a growing cluster has yet to replicate the shard. Its replicas stay where they are until then. */
+  /** Whether a growing cluster has yet to replicate the shard. Its replicas do not move until then. */
   awaitsCopies(shard: ShardRecord): boolean {
     const copies = shard.replicas.length;
     const phase = copies < replicaCountDefault ? readGrowthPhase(this.state) : undefined;

@@ -70,7 +70,7 @@ export function listDataDirectories(path: string): string[] {
   return isDatabase(path) ? [store, placement] : [store];
 }
 
-/** A directory that has a store but is no database has lost its placement member, which the servers report. */
+/** A directory with only a store has lost its placement member, which the servers report. */
 export function hasStore(root: string): boolean {
   return existsSync(join(findPaths(root).store, 'identity'));
 }

@@ -100,7 +100,7 @@ export class ServerPair {
     }
   }
 
-  /** Until the state of placement is loaded, only the member's identity shows whether the cluster has grown. */
+  /** Until placement has its state, only the member's identity shows whether the cluster has grown. */
   #isOnlyCopy(): boolean {
     return this.#member === null
       ? !this.#hasMetMembers

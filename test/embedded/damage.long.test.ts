@@ -65,7 +65,7 @@ t.test('after a flipped bit, the intact keys stay readable, and the named comman
   }
   const [backup, restored] = [newPath(t), newPath(t)];
   const incomplete = await runSkerry(['--database', directory, 'backup', 'create', '--to', newPath(t)]);
-  t.match(incomplete.stderr, corrupt.message);
+  assertMatch(t, incomplete, { stderr: corrupt.message });
   assertMatch(t, await runSkerry(['store', 'salvage', directory, '--to', backup]), { code: 1, stderr: /1 corrupt/ });
   await skerry('--database', restored, 'backup', 'restore', '--from', backup);
   await using kv = await open(restored, options);

@@ -27,7 +27,7 @@ const shiftSource = (file: string): string => `#include <fcntl.h>
     return result;
   }`;
 
-/** Each transfer leaves a receipt. The ballast fills the log, which then needs descriptors for new segments. */
+/** Each transfer leaves a receipt. The ballast fills the log, whose new segments need descriptors. */
 const tellerSource = `${descriptorFaults}
   process.on('SIGUSR2', () => exhaust(3000).then(() => console.log('released')));
   const kv = await open(directory, { timeoutMs: 120_000 });

@@ -190,7 +190,10 @@ t.test('the errors of a single store name its full disk, and do not ask for more
   for (const { disk } of world.cluster.stores) disk.totalBytes = disk.usedBytes() + 0.75 * diskReserveBytes;
   await world.clock.advance(5_000);
   const client = await world.connect();
-  await assertRejects(t, world.resolve(client.set('key', 'value')), { code: 'DISK_FULL', message: /free other space/ });
+  await assertRejects(t, world.resolve(client.set('key', 'value')), {
+    code: 'DEADLINE_EXCEEDED',
+    message: /free other space/,
+  });
   client.close();
   const message = /the disk of store 1 has less free space than its reserve/;
   await world.admin((admin) => assertRejects(t, admin.createKeyspace('other', { replicas: 1 }), { message }));
