@@ -22,7 +22,7 @@ const types = [
 ];
 /** The parts of the batch stream that the client does not use. The fields of these types are left out. */
 const unusedTypes = [
-  ...['TransactionStep', 'Swap', 'Check', 'KeyList', 'ScanOp', 'WatchMore', 'CopyOp', 'HistoryOp', 'ReadSnapshotOp'],
+  ...['TransactionStep', 'Swap', 'KeyList', 'ScanOp', 'WatchMore', 'CopyOp', 'HistoryOp', 'ReadSnapshotOp'],
   ...['RowsResult', 'WatchResult', 'CopyPage', 'HistoryResult', 'ReadSnapshotResult', 'RunResult'],
 ].map((name) => `v1.${name}`);
 

@@ -15,6 +15,7 @@
  *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
  *  10  policies and replica overrides for ranges of keys; stores delete the tombstones of replicas; old
  *      evictions of sessions count as expiries
+ *  11  the gateway commits with the tickets of its callers; write runs with different keys
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -35,7 +36,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 10 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 11 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -98,6 +99,12 @@ export const evictionAgingVersion = 10;
 
 /** The first version with policies for ranges, and with replica overrides instead of shard targets. */
 export const rangePolicyVersion = 10;
+
+/** The first version in which all gateways accept tickets, and a commit step can carry prepared results. */
+export const ticketVersion = 11;
+
+/** The first version in which the writes of a run can have different keys. */
+export const chainedRunVersion = 11;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

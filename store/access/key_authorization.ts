@@ -4,7 +4,7 @@ import { isSessionOwner, mayUseSession } from '../../src/access/session_owner.js
 import { type TypedError, invalidArgument, permissionDenied, requirements } from '../../src/model/wire_errors.js';
 import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Mutation } from '../../src/net/wire/kv_codec.js';
+import { type Check, fenceRevision, type Mutation } from '../../src/net/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardWrite } from '../shard/shard_write.js';
@@ -19,6 +19,7 @@ import { asBuffer } from '../../src/net/wire/generated_messages.js';
  *   get, exists, batchGet, scan, watch, checks          read
  *   set, delete, touch, a fold that is not reported     write
  *   swap, a reported fold                               write and read, because the response has the value
+ *   the check of a fence                                read or write, because it always fails
  *   a range delete                                      write on the whole range, across all shards
  */
 
@@ -63,10 +64,11 @@ export function authorizeWrite(
       : keyspacePermissions.write.has(one.key);
   if (!keyspacePermissions.write.isAll && !mutations.every(mayWrite)) return deniedError(permissions, 'write', shard);
   const isRead = (one: Mutation): boolean => one.kind === 'swap' || (one.kind === 'fold' && report);
+  const mayCheck = ({ key, revision }: Check): boolean =>
+    keyspacePermissions.read.has(key) || (revision === fenceRevision && keyspacePermissions.write.has(key));
   const mayRead =
     keyspacePermissions.read.isAll ||
-    (checks.every(({ key }) => keyspacePermissions.read.has(key)) &&
-      mutations.every((one) => !isRead(one) || keyspacePermissions.read.has(one.key)));
+    (checks.every(mayCheck) && mutations.every((one) => !isRead(one) || keyspacePermissions.read.has(one.key)));
   if (!mayRead) return deniedError(permissions, 'read', shard);
   // A revision far in the future raises the shard's revision, so commits of other users miss their deadline.
   const clock = Math.max(command.after ?? 0, step === null ? 0 : highestStepRevision(step));

@@ -1,8 +1,10 @@
 import { must } from '../../src/base/assert.js';
 import {
+  chainedRunVersion,
   type ClusterVersion,
   interactiveTransactionVersion,
   keepExpiryVersion,
+  ticketVersion,
 } from '../../src/model/cluster_version.js';
 import {
   commandBytesMax,
@@ -108,17 +110,27 @@ export function checkWrite(
 }
 
 /** Rejects a write that the replicas of an earlier release could not apply. */
-export function checkVersion({ mutations, step }: ShardWrite, { active, required }: ClusterVersion): TypedError | null {
-  if (active >= Math.max(keepExpiryVersion, interactiveTransactionVersion)) return null;
-  const keepsExpiry = mutations.some((mutation) => 'keepExpiry' in mutation && mutation.keepExpiry);
-  if (!keepsExpiry && (step === null || !needsInteractiveVersion(step))) return null;
-  const [feature, version] = keepsExpiry
-    ? ['keepExpiry', keepExpiryVersion]
-    : ['this transaction', interactiveTransactionVersion];
+export function checkVersion(write: ShardWrite, { active, required }: ClusterVersion): TypedError | null {
+  if (active >= Math.max(chainedRunVersion, ticketVersion)) return null;
+  const needed = findNewestFeature(write);
+  if (needed === null || active >= needed.version) return null;
+  const { feature, version } = needed;
   // The client may have learned of the new cluster version before this store.
   if (required >= version) return serverIsBusy('cluster_version', busyRetryAfterMs);
   const problem = `${feature} needs cluster version ${version}, but the cluster has version ${active}`;
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
+}
+
+function findNewestFeature({ command, mutations, step }: ShardWrite): { feature: string; version: number } | null {
+  if (command.follows !== undefined) return { feature: 'a chained write run', version: chainedRunVersion };
+  if (step?.content.$case === 'commit' && step.content.value.prepared !== undefined) {
+    return { feature: 'a commit with a ticket', version: ticketVersion };
+  }
+  if (mutations.some((mutation) => 'keepExpiry' in mutation && mutation.keepExpiry)) {
+    return { feature: 'keepExpiry', version: keepExpiryVersion };
+  }
+  if (step === null || !needsInteractiveVersion(step)) return null;
+  return { feature: 'this transaction', version: interactiveTransactionVersion };
 }
 
 function invalidMutation(reason: string, message: string): TypedError {

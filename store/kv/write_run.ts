@@ -8,9 +8,9 @@ import { ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 
 /**
- * A write run is several writes of one session to the same keys, sent as one operation
- * (docs/internals/protocol.md). Each becomes an ordinary command with its own sequence and revision, so the
- * log needs no new format. src/net/wire/write_run_rules.ts explains why none of them can overtake another.
+ * A write run is several writes of one session, sent as one operation
+ * (docs/internals/protocol.md). Each becomes an ordinary command with its own sequence and revision.
+ * src/net/wire/write_run_rules.ts explains why none of them can overtake another.
  */
 
 /**
@@ -35,7 +35,7 @@ export function followingCommands(
     const write = new ShardWrite(decodeWriteCommand(bytes), keys);
     if (!mayFollow(previous, write)) {
       const message =
-        'a write run allows only sets, deletes and counter operations on the same keys, ' +
+        'a write run allows only sets, deletes and counter operations on the same keys or with `follows`, ' +
         'of one session and shard version, and in sequence order';
       return invalidArgument('following_writes', 'MALFORMED', message);
     }
@@ -48,7 +48,11 @@ export function followingCommands(
 
 function mayFollow({ command: previous }: ShardWrite, { command }: ShardWrite): boolean {
   if (!mayBeInRun(previous.mutations, previous) || !mayBeInRun(command.mutations, command)) return false;
-  if (!writesSameKeys(previous.mutations, command.mutations)) return false;
+  const isOrdered =
+    command.follows === undefined
+      ? previous.follows === undefined && writesSameKeys(previous.mutations, command.mutations)
+      : command.follows === previous.sequence;
+  if (!isOrdered) return false;
   // A merge must reject all later writes of a run if it rejects one.
   if (command.shardVersion !== previous.shardVersion) return false;
   return command.sessionId === previous.sessionId && command.sequence > previous.sequence;

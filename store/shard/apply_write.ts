@@ -1,9 +1,10 @@
 import { must } from '../../src/base/assert.js';
-import { mergedSessionsVersion } from '../../src/model/cluster_version.js';
+import { chainedRunVersion, mergedSessionsVersion, ticketVersion } from '../../src/model/cluster_version.js';
+import type { PreparedFindings } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
-import type { MutationResult } from '../../src/net/wire/kv_codec.js';
+import { fenceRevision, type MutationResult } from '../../src/net/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { findMirrorRejection, recordProgress } from '../mirror/shard_mirror.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
@@ -50,6 +51,11 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const verdict = sessions.deduplicate(command, write);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  if (command.follows !== undefined && ctx.stamp.clusterVersion >= chainedRunVersion) {
+    // The client sends this write again, after the one that it would overtake.
+    const { sessionId, follows } = command;
+    if (!sessions.hasOutcome(sessionId, follows)) return { kind: 'sessionExpired', sessionId };
+  }
   const { mirror } = shard.state;
   const reason = findMirrorRejection(mirror, write, ctx.stamp.clusterVersion);
   if (reason !== null) {
@@ -64,7 +70,8 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const rejection = checkConditions(write, clock.timeUs, ctx);
   if (rejection !== null) {
     sessions.record(command, index, null);
-    return rejection;
+    const isFence = rejection.kind === 'conflict' && command.checks?.[0]?.revision === fenceRevision;
+    return isFence ? { ...rejection, wasUnseen: verdict === 'apply' } : rejection;
   }
   // The client may already have been told that this write failed.
   if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
@@ -103,9 +110,17 @@ function applyMutations(
       if (report) findings.push(mutationResult);
     }
   }
-  if (step?.content.$case === 'commit')
-    recordCommit(step.content.value, must(step.keys[0], 'the primary key'), revision, stepTarget(shard, ctx));
+  if (step?.content.$case !== 'commit') return findings;
+  recordCommit(step.content.value, must(step.keys[0], 'the primary key'), revision, stepTarget(shard, ctx));
+  const { prepared } = step.content.value;
+  if (prepared !== undefined && ctx.stamp.clusterVersion >= ticketVersion) insertPrepared(findings, prepared);
   return findings;
+}
+
+function insertPrepared(into: MutationResult[], { findings, indexes }: PreparedFindings): void {
+  for (const [at, { found, counter }] of findings.entries()) {
+    into.splice(indexes[at] ?? into.length, 0, { found, counter: Buffer.from(counter) });
+  }
 }
 
 /** Applies row changes with one revision. It is a class because closures would be allocated for every put. */

@@ -163,6 +163,12 @@ export class SessionTable {
     return deduplicateIn(session, watermark, sequence, retry && mayHaveForgotten);
   }
 
+  /** Whether the table has recorded that a write was applied or refused. */
+  hasOutcome(sessionId: number, sequence: number): boolean {
+    const session = this.#sessions.get(sessionId);
+    return session !== undefined && (has(session.applied, sequence) || has(session.refused, sequence));
+  }
+
   /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
   toAppliedWrite({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
     const session = must(this.#sessions.get(sessionId), 'the session of a duplicate');

@@ -16,7 +16,12 @@ export type WriteOutcome =
   /** The write was applied, now or by an earlier attempt. `findings` has the result of each mutation. */
   | ({ readonly kind: 'written' } & AppliedWrite)
   /** Checks failed, or a compare-and-swap found the value `current` (null if the entry does not exist). */
-  | { readonly kind: 'conflict'; readonly failedChecks: readonly number[]; readonly current: Buffer | null }
+  | {
+      readonly kind: 'conflict';
+      readonly failedChecks: readonly number[];
+      readonly current: Buffer | null;
+      readonly wasUnseen?: boolean;
+    }
   /** A counter operation found a value that is not a counter, or overflowed. */
   | { readonly kind: 'counterFailed'; readonly key: Buffer; readonly reason: 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' }
   /** The shard's range no longer holds the key: a split came first. */

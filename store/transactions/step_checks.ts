@@ -8,6 +8,7 @@ import {
 import { invalidArgument, keyNotInShard, type TypedError } from '../../src/model/wire_errors.js';
 import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { counterBytes } from '../../src/net/wire/kv_codec.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 import { boundBytesMax, clockAheadMsMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -27,6 +28,13 @@ export function checkStep(
   const { content } = step;
   const oversized = checkSizes(step);
   if (oversized !== null) return oversized;
+  const findings = content.$case === 'commit' ? content.value.prepared?.findings : undefined;
+  if (findings !== undefined && findings.length + mutations.length > commandOpsMax) {
+    return invalidStep('BATCH_TOO_LARGE', `a commit step can have at most ${commandOpsMax} results`);
+  }
+  if (findings?.some(({ counter }) => counter.length > counterBytes) === true) {
+    return invalidStep('MALFORMED', `a counter must have ${counterBytes} bytes`);
+  }
   if (!revisions.allows(highestStepRevision(step), clockAheadMsMax)) {
     return invalidStep('REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
   }

@@ -109,9 +109,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 10: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 10: upgrade/],
-    [{ supportedVersions: { min: 11, max: 12 } }, /supports cluster versions 11 to 12, but the cluster has version 10/],
+    [{}, /supports cluster version 0, but the cluster has version 11: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 11: upgrade/],
+    [{ supportedVersions: { min: 12, max: 13 } }, /supports cluster versions 12 to 13, but the cluster has version 11/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -120,7 +120,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 10/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 11/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {

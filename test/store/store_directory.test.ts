@@ -70,8 +70,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 11, required: 11 });
+    second.recordClusterVersion({ active: 12, required: 12 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 10, but the cluster has version 11/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 11, but the cluster has version 12/);
   },
 );

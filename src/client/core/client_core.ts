@@ -297,6 +297,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#placement.activeVersion(requested, deadlineMs);
   }
 
+  get knownClusterVersion(): number {
+    return this.#placement.knownVersion;
+  }
+
   /** Aborts the operation when the signal fires. */
   followSignal(operation: Operation, signal: AbortSignal): void {
     if (signal.aborted) {

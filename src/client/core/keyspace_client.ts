@@ -1,6 +1,6 @@
 import { type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { CopyOp, CopyPage, KeyRow } from '../../net/wire/kv_codec.js';
+import type { CopyOp, CopyPage, KeyRow, WriteResult } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import { Signals } from './abort_signals.js';
 import type {
@@ -30,6 +30,8 @@ import { Invoker } from './invoker.js';
 import { wholeKeyspace } from './history/history_calls.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import * as reads from './read_calls.js';
+import type { Ticket } from './router/ticket.js';
+import { resolveTicketCall, type Ticketed, ticketWriteCall } from './ticket_calls.js';
 import { isTracing } from './tracing.js';
 import { transactionCall, type TransactionCallOptions } from './transaction_call.js';
 import * as writes from './write_calls.js';
@@ -210,6 +212,15 @@ export class KeyspaceClient {
 
   write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
     return this.#calls.invoke(writes.writeCall, request, options);
+  }
+
+  writeWithTicket(request: WriteRequest & Ticketed, options: OperationOptions): Promise<WriteResult> {
+    return this.#calls.invoke(ticketWriteCall, request, options);
+  }
+
+  /** Returns the result of the commit with this ticket. If it was not applied, it never will be. */
+  resolveTicket(ticket: Ticket, options: OperationOptions): Promise<WriteResult> {
+    return this.#calls.invoke(resolveTicketCall, ticket, options);
   }
 
   /** Like write(), but an overloaded client accepts it too, because others wait for what it releases. */

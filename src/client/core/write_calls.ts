@@ -135,11 +135,11 @@ function commitChecked(
   return transactions.turns.run(write, context, () => commitAtomically(context, request));
 }
 
-function listFailedChecks({ failedChecks }: WriteResult): readonly number[] {
+export function listFailedChecks({ failedChecks }: WriteResult): readonly number[] {
   return failedChecks;
 }
 
-function parseWrite(request: WriteRequest): CommitRequest {
+export function parseWrite(request: WriteRequest): CommitRequest {
   const { report = false } = request;
   const after = check.validateRevision(request.after ?? 0);
   const mutations = (request.mutations ?? []).map(toWireMutation);

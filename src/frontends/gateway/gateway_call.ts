@@ -1,4 +1,5 @@
 import type { ServerUnaryCall } from '@grpc/grpc-js';
+import { mayUseSession } from '../../access/session_owner.js';
 import { authorizationKey, hashToken, parseBearerToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
 import { realWallMs } from '../../base/real_time.js';
@@ -167,6 +168,14 @@ export class GatewayCall {
   /** Requires a grant for one request of a stream, which may have any number of them. @throws SkerryError */
   check(need: AccessNeed): void {
     this.#caller.require(this.#keyspace, need);
+  }
+
+  /** The shards see the store's identity, so they cannot check whose session it uses. @throws SkerryError */
+  checkSession(sessionId: number): void {
+    const permissions = this.#caller.authenticate();
+    if (permissions === null || mayUseSession(sessionId, permissions)) return;
+    const message = 'the session of the ticket belongs to another user: connect again';
+    throw new SkerryError('PERMISSION_DENIED', message, { details: { user: permissions.user } });
   }
 
   /** Logs an event with the user and the keyspace of the call. */

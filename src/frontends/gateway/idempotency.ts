@@ -19,6 +19,7 @@ import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { idempotencyMs } from './limits.js';
+import { acceptTicket } from './tickets.js';
 import { checkUniqueText, toRejection, type WritePlan } from './write_plan.js';
 
 /**
@@ -132,10 +133,17 @@ export function recordCommit(transaction: RawTransaction, key: Buffer): void {
  */
 export async function resolveTransaction(
   call: GatewayCall,
-  { keyspace, transactionId }: ResolveTransactionRequest,
+  { keyspace, transactionId, ticket }: ResolveTransactionRequest,
 ): Promise<ResolveTransactionResponse> {
   const { client } = await call.open(keyspace);
   call.require({ of: 'anything', grant: 'write' });
+  if (ticket !== undefined) {
+    const { applied, revision } = await client.resolveTicket(
+      acceptTicket(call, client, ticket),
+      call.operationOptions(),
+    );
+    return { committed: applied, revision };
+  }
   if (transactionId === '') throw invalidArgument('transaction_id', 'MISSING', 'pass the transaction_id of begin');
   const key = transactionRecordKey(call, transactionId);
   const body = async (transaction: RawTransaction): Promise<ResolveTransactionResponse> => {
@@ -147,7 +155,7 @@ export async function resolveTransaction(
   return (await client.transaction(body, { ...call.operationOptions(), isIndependent: true })).value;
 }
 
-function toWriter({ origin }: GatewayCall): { readonly writer: string; readonly writerId: number } {
+export function toWriter({ origin }: GatewayCall): { readonly writer: string; readonly writerId: number } {
   const writerId = digest(origin).readUInt32BE() || 1;
   return { writer: `gateway ${writerId}`, writerId };
 }

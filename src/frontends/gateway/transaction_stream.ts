@@ -17,6 +17,7 @@ import { toEnqueueMutations } from './queues.js';
 import { countInTransaction, rangeInTransaction, readMany, rejectReadOptions } from './reads.js';
 import { outOfOrderError, readRequest, type Requested } from './request_reader.js';
 import type { ResponseStream } from './response_stream.js';
+import { acceptTicket } from './tickets.js';
 import { checkElementCount, decodeName, type PlannedMutation, toClientMutation, toHeldCheck } from './write_plan.js';
 
 type Request = Requested<wire.TransactionRequest>;
@@ -104,6 +105,7 @@ class RemoteTransaction {
     this.#heldBytes.clear();
     const { results } = await this.#read(attempt, this.#keys);
     let response: Response | null = { $case: 'attempt', value: { number: ++this.#attempts, results } };
+    let ticket: wire.Ticket | undefined;
     while (response !== null) {
       await this.#responses.send({ response, heartbeat: false });
       const next = await this.#responses.waitForCaller(
@@ -111,11 +113,14 @@ class RemoteTransaction {
       );
       if (next === null) throw new SkerryError('ABORTED', 'the caller closed the stream without a commit');
       response = await this.#serve(attempt, next);
+      ({ ticket } = next);
     }
     if (this.#written.size === 0) return;
     // A grant may have been revoked since the write was buffered.
-    this.#call.check({ of: 'keys', grant: 'write', keys: [...this.#written.values()] });
-    if (this.#recordKey !== null) recordCommit(attempt, this.#recordKey);
+    const keys = [...this.#written.values()];
+    this.#call.check({ of: 'keys', grant: 'write', keys });
+    if (ticket !== undefined) attempt.ticket = acceptTicket(this.#call, this.#scope.client, ticket, keys);
+    else if (this.#recordKey !== null) recordCommit(attempt, this.#recordKey);
     this.#call.mayHaveWritten = true;
   }
 
@@ -163,9 +168,9 @@ class RemoteTransaction {
       throw invalidArgument('mutations', 'READ_ONLY', 'the transaction is read-only: omit read_only to write');
     }
     const mutations = message.mutations.map((one): PlannedMutation => {
-      const mutation = toClientMutation(one);
+      const mutation = toClientMutation(one, true);
       if (!reservedKeys && isReserved(mutation.key)) throw reservedKeyError('key');
-      return mutation.type === 'set' && one.keepExpiry ? { ...mutation, keepExpiry: true } : mutation;
+      return mutation;
     });
     mutations.push(...message.messages.flatMap((one) => toEnqueueMutations(this.#scope, one)));
     this.#call.check({ of: 'keys', grant: 'write', keys: mutations.map(({ key }) => key) });

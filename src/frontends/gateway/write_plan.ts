@@ -23,6 +23,14 @@ export interface WritePlan {
 /** @throws SkerryError INVALID_ARGUMENT */
 export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutation[]): WritePlan {
   checkUniqueText('idempotency_key', request.idempotencyKey);
+  // Each attempt would give its messages new keys, which the attempts with one ticket must share.
+  if (request.ticket !== undefined && (request.idempotencyKey !== '' || enqueued.length > 0)) {
+    throw invalidArgument(
+      'ticket',
+      'CONTRADICTORY',
+      'a write with a ticket can have no idempotency key and no messages',
+    );
+  }
   // An oversized write is rejected before any work is done for each of its keys.
   checkTransactionSize(request.mutations.length + enqueued.length, 0);
   const checks = request.checks.map(({ key, revision }) => ({
@@ -30,7 +38,8 @@ export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutat
     revision: validateRevision(revision),
   }));
   for (const held of request.holding) checks.push(toHeldCheck(held));
-  const mutations = request.mutations.map(toClientMutation);
+  const isInTransaction = request.ticket !== undefined && request.isTransaction === true;
+  const mutations = request.mutations.map((one) => toClientMutation(one, isInTransaction));
   if (checks.length + mutations.length + enqueued.length === 0) {
     throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
   }
@@ -84,14 +93,17 @@ export function toRejection(request: WriteRequest, failed: readonly number[]): W
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function toClientMutation({ key: bytes, op, tag, ttlMs, keepExpiry }: Mutation): PlannedMutation {
+export function toClientMutation(
+  { key: bytes, op, tag, ttlMs, keepExpiry }: Mutation,
+  isInTransaction: boolean,
+): PlannedMutation {
   const key = validateKey(bytes);
   if (op === undefined || op.value === false) {
     throw invalidArgument('mutations', 'UNKNOWN_VALUE', 'a mutation needs put, delete, increment or touch');
   }
   switch (op.$case) {
     case 'put':
-      return { type: 'set', key, value: op.value, tag, expireInMs: ttlMs };
+      return { type: 'set', key, value: op.value, tag, expireInMs: ttlMs, keepExpiry: isInTransaction && keepExpiry };
     case 'delete':
       return { type: 'delete', key };
     case 'increment':

@@ -4,12 +4,14 @@ import { invalidArgument } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
+import { counterBytes, type WriteResult } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
-import { writeOnce } from './idempotency.js';
+import { toWriter, writeOnce } from './idempotency.js';
 import { selectRange } from './key_selection.js';
 import { requestWritesMax } from './limits.js';
 import { toEnqueueMutations } from './queues.js';
-import { checkElementCount, planWrite, toRejection } from './write_plan.js';
+import { acceptTicket } from './tickets.js';
+import { checkElementCount, type PlannedMutation, planWrite, toRejection } from './write_plan.js';
 
 export async function write(
   call: GatewayCall,
@@ -23,25 +25,43 @@ export async function write(
   const plan = planWrite(request, enqueued);
   const { checks, mutations } = plan;
   call.require({ of: 'keys', grant: 'write', keys: mutations.map(toKey) });
+  const { ticket } = request;
+  const isTransaction = ticket !== undefined && request.isTransaction === true;
+  const reported = isTransaction ? [] : mutations.slice(0, request.mutations.length);
   // The response has the new value of a counter.
-  const read = [...checks, ...mutations.filter(({ type }) => type === 'fold')];
+  const read = [...checks, ...reported.filter(({ type }) => type === 'fold')];
   call.require({ of: 'keys', grant: 'read', keys: read.map(toKey) });
   // A write of checks alone is safe to repeat, and its caller may lack the grant to store anything.
   if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, messages, plan);
   // A report makes the store read each entry.
-  const report = mutations.some(({ type }) => type !== 'set');
-  const outcome = await client.write({ checks, mutations, report }, call.operationOptions());
-  if (!outcome.ok) {
-    const conflicts = new Set(outcome.conflicts.map(toMapKey));
-    const failed = checks.flatMap(({ key }, at) => (conflicts.has(toMapKey(key)) ? at : []));
-    return toRejection(request, failed);
+  const content = { checks, mutations, report: reported.some(({ type }) => type !== 'set') };
+  if (ticket !== undefined) {
+    const writer = isTransaction || checks.length === 0 ? null : toWriter(call);
+    const ticketed = { ...content, writer, ticket: acceptTicket(call, client, ticket, mutations.map(toKey)) };
+    const result = await client.writeWithTicket(ticketed, call.operationOptions());
+    return result.applied ? toApplied(reported, result) : toRejection(request, result.failedChecks);
   }
-  const results = mutations.slice(0, request.mutations.length).map(({ type }, at) => {
+  const outcome = await client.write(content, call.operationOptions());
+  if (outcome.ok) return toApplied(reported, outcome);
+  const conflicts = new Set(outcome.conflicts.map(toMapKey));
+  const failed = checks.flatMap(({ key }, at) => (conflicts.has(toMapKey(key)) ? at : []));
+  return toRejection(request, failed);
+}
+
+function toApplied(
+  reported: readonly PlannedMutation[],
+  { revision, findings }: Pick<WriteResult, 'revision' | 'findings'>,
+): wire.WriteResponse {
+  const results = reported.map(({ type }, at) => {
     if (type === 'set') return { found: false, counter: '0' };
-    const { found, counter } = must(outcome.findings[at], 'the result of each mutation');
-    return { found, counter: type === 'fold' ? String(codecs.counter.decode(counter)) : '0' };
+    const result = findings[at];
+    if (result === undefined || (type === 'fold' && result.counter.length !== counterBytes)) {
+      const message = 'a different request has used this ticket: give each write a ticket of its own';
+      throw invalidArgument('ticket', 'IDEMPOTENCY_KEY_REUSED', message);
+    }
+    return { found: result.found, counter: type === 'fold' ? String(codecs.counter.decode(result.counter)) : '0' };
   });
-  return { applied: true, revision: outcome.revision, failedChecks: [], lostLocks: [], results };
+  return { applied: true, revision, failedChecks: [], lostLocks: [], results };
 }
 
 export async function writeAndEnqueue(

@@ -12,6 +12,11 @@ import {
 
 /** The revision of a check that always passes. In a transaction, such a check only takes a read lock. */
 export const anyRevision: number = Number.MAX_SAFE_INTEGER;
+/**
+ * The revision of a check that never passes. A write with only this check is a **fence**: it returns the result
+ * of an earlier attempt with its sequence number, or else ensures that none is ever applied.
+ */
+export const fenceRevision: number = anyRevision - 1;
 
 /** Passes if the entry has this revision or, for revision 0, if it does not exist. */
 export interface Check {
@@ -50,6 +55,8 @@ export interface WriteCommand {
   readonly shardVersion?: number;
   /** Marks a write of a mirror. It is empty or an encoded MirrorRecord. */
   readonly mirror?: Buffer | undefined;
+  /** The sequence of the write whose outcome must precede this one (write_run_rules.ts). Absent or 0 for none. */
+  readonly follows?: number;
 }
 
 /** Empty lists that all writes share. */
@@ -72,11 +79,12 @@ const isRecentTag = (15 << 3) | 0;
 const reservationTag = (12 << 3) | 0;
 const shardVersionTag = (13 << 3) | 0;
 const mirrorTag = (14 << 3) | 2;
+const followsTag = (16 << 3) | 0;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
   const { checks = noChecks, report = false, transaction = null, rangeEnd = null, after = 0 } = command;
-  const { reservation = 0, shardVersion = 0, mirror = null } = command;
+  const { reservation = 0, shardVersion = 0, mirror = null, follows = 0 } = command;
   let size =
     numberFieldSize(command.sessionId) +
     numberFieldSize(command.sequence) +
@@ -91,6 +99,8 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     numberFieldSize(reservation) +
     numberFieldSize(shardVersion) +
     optionalBytesFieldSize(mirror);
+  // This tag has two bytes.
+  if (follows !== 0) size += 1 + numberFieldSize(follows);
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -116,6 +126,10 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   writer.numberField(reservationTag, reservation);
   writer.numberField(shardVersionTag, shardVersion);
   writer.optionalBytesField(mirrorTag, mirror);
+  if (follows !== 0) {
+    writer.varint(followsTag);
+    writer.varint(follows);
+  }
   return writer.finish();
 }
 
@@ -136,6 +150,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let after = 0;
   let reservation = 0;
   let shardVersion = 0;
+  let follows = 0;
   let mirror: Buffer | undefined;
   while (reader.more()) {
     const tag = reader.tag();
@@ -154,6 +169,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === reservationTag) reservation = reader.varint();
     else if (tag === shardVersionTag) shardVersion = reader.varint();
     else if (tag === mirrorTag) mirror = reader.bytes();
+    else if (tag === followsTag) follows = reader.varint();
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.
@@ -175,6 +191,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   if (after !== 0) command.after = after;
   if (reservation !== 0) command.reservation = reservation;
   if (mirror !== undefined) command.mirror = mirror;
+  if (follows !== 0) command.follows = follows;
   return command;
 }
 

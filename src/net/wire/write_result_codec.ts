@@ -34,6 +34,8 @@ export interface WriteResult {
   readonly followingRevisions?: readonly number[];
   /** For a release step that has not finished its range, the encoded key at which to continue. */
   readonly resumeKey?: Buffer | undefined;
+  /** For a fence, whether the shard had no outcome for its sequence. Older stores do not say. */
+  readonly wasUnseen?: boolean | undefined;
 }
 
 /** Empty lists that all results share. */
@@ -51,6 +53,7 @@ const writeLockedKeysTag = (6 << 3) | 2;
 const writeFollowingTag = (7 << 3) | 2;
 const writeFollowingUnpackedTag = (7 << 3) | 0;
 const writeResumeKeyTag = (8 << 3) | 2;
+const writeUnseenTag = (9 << 3) | 0;
 const resultFoundTag = (1 << 3) | 0;
 const resultCounterTag = (2 << 3) | 2;
 const resultExpiryTag = (3 << 3) | 0;
@@ -63,6 +66,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
   const { lockedKeys = noKeys, followingRevisions = noNumbers, resumeKey = null } = result;
   let size =
     (result.applied ? 2 : 0) +
+    (result.wasUnseen === true ? 2 : 0) +
     optionalBytesFieldSize(result.current) +
     numberFieldSize(result.revision) +
     numbersFieldSize(result.failedChecks) +
@@ -84,6 +88,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
   for (const key of lockedKeys) writer.bytesField(writeLockedKeysTag, key);
   writer.numbersField(writeFollowingTag, followingRevisions);
   writer.optionalBytesField(writeResumeKeyTag, resumeKey);
+  writer.boolField(writeUnseenTag, result.wasUnseen === true);
   return writer.finish();
 }
 
@@ -99,6 +104,7 @@ export function encodeWritten(revision: number): Buffer {
 export function decodeWriteResult(body: Buffer): WriteResult {
   const reader = new Reader(body);
   let applied = false;
+  let wasUnseen = false;
   let current: Buffer | null = null;
   let revision = 0;
   let failedChecks: number[] | null = null;
@@ -109,6 +115,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === writeAppliedTag) applied = reader.bool();
+    else if (tag === writeUnseenTag) wasUnseen = reader.bool();
     else if (tag === writeCurrentTag) current = reader.bytes();
     else if (tag === writeRevisionTag) revision = reader.varint();
     else if (tag === writeFailedChecksUnpackedTag || tag === writeFailedChecksTag)
@@ -131,6 +138,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     findings: findings ?? noMutationResults,
   };
   // A spread would give each such result a shape of its own, and deoptimize the code that reads results.
+  if (wasUnseen) Object.assign(result, { wasUnseen });
   if (resumeKey !== null) return Object.assign(result, { resumeKey });
   if (lockedKeys !== null) Object.assign(result, { lockedKeys });
   return followingRevisions === null ? result : Object.assign(result, { followingRevisions });

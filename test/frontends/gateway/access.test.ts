@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Permissions } from '../../../src/access/permissions.js';
+import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { hashToken } from '../../../src/access/token.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { unauthenticated } from '../../../src/model/wire_errors.js';
@@ -38,6 +39,15 @@ const denied = (grant: string): object => ({
   status: 'PERMISSION_DENIED',
   info: { grant },
   message: /skerry role set/,
+});
+
+t.test("a ticket needs the caller's own session, and the grant to write its key", async (t) => {
+  const ticket = { sessionId: sessionIdFor(7, 3), sequence: 1, ackedBelow: 1, key: bytes('own/ticket'), issuedAtMs: 0 };
+  const foreign = { status: 'PERMISSION_DENIED', message: /belongs to another user/ };
+  await assertRejects(t, owner.write({ mutations: [putOf('own/ticket', '')], ticket }), foreign);
+  await assertRejects(t, owner.resolve('', ticket), foreign);
+  await assertRejects(t, writer.resolve('', { ...ticket, key: bytes('other') }), denied('write'));
+  t.strictSame(await writer.resolve('', ticket), { committed: false, revision: 0 });
 });
 
 t.test('every call needs a known caller', async (t) => {

@@ -246,8 +246,8 @@ export class Caller {
     return this.#call(service.deleteRange, wire.DeleteRangeRequest.create(request));
   }
 
-  resolve(transactionId: string): Promise<wire.ResolveTransactionResponse> {
-    return this.#call(service.resolveTransaction, { keyspace: '', transactionId });
+  resolve(transactionId: string, ticket?: wire.Ticket): Promise<wire.ResolveTransactionResponse> {
+    return this.#call(service.resolveTransaction, { keyspace: '', transactionId, ticket });
   }
 
   enqueue(request: wire.DeepPartial<wire.EnqueueRequest>): Promise<wire.EnqueueResponse> {

@@ -87,6 +87,11 @@ export class PlacementClient {
     });
   }
 
+  /** The active cluster version, as of the last request for it. */
+  get knownVersion(): number {
+    return this.#activeVersion;
+  }
+
   /**
    * Returns the active cluster version. It never decreases, so a known version of `requested` or more
    * suffices.

@@ -24,6 +24,8 @@ export interface QueuedWrite extends KeyNode {
   moreKeyNodes: readonly KeyNode[] | null;
   /** The number of queues in which another write is ahead of this one. */
   blockedQueues: number;
+  /** A key whose queue the write does not join. */
+  readonly unorderedKey?: Buffer | null;
 }
 
 /** Whether an encoded key is in a range. */
@@ -48,6 +50,7 @@ export class KeyQueueEntry<
   following: KeyNode | null = null;
   moreKeyNodes: readonly KeyNode[] | null = null;
   blockedQueues = 0;
+  unorderedKey: Buffer | null = null;
 
   constructor(write: W) {
     this.write = write;
@@ -143,18 +146,20 @@ export class KeyQueues<T extends QueuedWrite> {
   }
 
   /**
-   * Yields the writes that are queued behind this one for its first key, in order. It stops at a write that
-   * also waits for a write other than its predecessor.
+   * Yields the writes that are queued behind this one for one of its keys, in order. It stops at a write that also
+   * waits for any other.
    */
   *successors(write: T): Generator<T, void> {
-    let previous: QueuedWrite = write;
-    const followsPrevious = ({ previous: ahead }: KeyNode): boolean => ahead === null || ahead.holder === previous;
-    for (let node = write.following; node !== null; node = node.following) {
-      const { holder } = node;
-      if (this.#ranges.has(holder)) return;
-      if (!followsPrevious(holder) || holder.moreKeyNodes?.every(followsPrevious) === false) return;
-      yield holder as T;
-      previous = holder;
+    const earlier = new Set<QueuedWrite>([write]);
+    // The `previous` of a head node is the tail of its queue.
+    const isNext = ({ previous }: KeyNode): boolean =>
+      (previous?.following ?? null) === null || (previous !== null && earlier.has(previous.holder));
+    for (let node = findNextInQueue(write); node !== null; node = node.following) {
+      const holder = node.holder as T;
+      if (this.#ranges.has(holder) || this.waitsForRange(holder)) return;
+      if (!isNext(holder) || holder.moreKeyNodes?.every(isNext) === false) return;
+      yield holder;
+      earlier.add(holder);
     }
   }
 
@@ -182,6 +187,7 @@ export class KeyQueues<T extends QueuedWrite> {
   }
 
   #queue(node: KeyNode): void {
+    if (node.holder.unorderedKey?.equals(node.key) === true) return;
     const hash = hashKey(node.key);
     const first = this.#findHead(hash, node.key);
     const last = first?.previous ?? null;
@@ -243,6 +249,11 @@ export class KeyQueues<T extends QueuedWrite> {
     while (first !== null && (first.keyHash !== hash || !first.key.equals(key))) first = first.nextKey;
     return first;
   }
+}
+
+/** Returns the node behind a write in the first of its queues that has one. */
+export function findNextInQueue({ following, moreKeyNodes }: QueuedWrite): KeyNode | null {
+  return following ?? moreKeyNodes?.find((node) => node.following !== null)?.following ?? null;
 }
 
 function createNode(key: Buffer, holder: QueuedWrite): KeyNode {

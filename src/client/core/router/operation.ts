@@ -1,9 +1,10 @@
-import { assert } from '../../../base/assert.js';
+import { assert, must } from '../../../base/assert.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import {
   decodeWriteResult,
   encodeWriteCommand,
+  fenceRevision,
   type Mutation,
   OpKind,
   ResultKind,
@@ -12,13 +13,14 @@ import {
   type WriteCommand,
   type WriteResult,
 } from '../../../net/wire/kv_codec.js';
-import { mayBeInRun, writesSameKeys } from '../../../net/wire/write_run_rules.js';
+import { mayBeInRun } from '../../../net/wire/write_run_rules.js';
 import type { SkerryError } from '../../errors.js';
 import { writeFramingBytesMax } from '../../limits.js';
 import { KeyQueueEntry } from './key_queues.js';
 import type { FailureKind } from './retry_table.js';
 import { type Session, SessionEntry } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
+import type { Ticket } from './ticket.js';
 import type { WheelEntry } from '../../../base/timing_wheel.js';
 
 /**
@@ -188,7 +190,7 @@ export abstract class Operation implements WireOp, WheelEntry {
 export type WriteConditions = Pick<
   WriteCommand,
   'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation' | 'mirror'
->;
+> & { readonly ticket?: Ticket | undefined };
 const noConditions: WriteConditions = Object.freeze({});
 
 /** Copies a small value, so that it does not keep its whole frame in memory. */
@@ -218,6 +220,13 @@ export class WriteOperation extends Operation {
   isBatched = false;
   /** If true, this write does not start a run. */
   isSentAlone = false;
+  /** True if it was in a run with an unknown outcome, so that later writes may have been applied. */
+  wasInLostRun = false;
+  /**
+   * A fence (write_codec.ts) takes the place of an atomic write whose keys a split has separated while its outcome
+   * was unknown. Both halves have the session table, so either can tell. `refused` means that it was not applied.
+   */
+  fence: 'none' | 'sending' | 'refused' = 'none';
   /** Whether it joins the queues of `key` and `moreKeys`. */
   readonly usesKeyQueues: boolean = true;
   readonly owner: WriteOwner | undefined;
@@ -253,10 +262,21 @@ export class WriteOperation extends Operation {
     return this.run?.batchedWrites.map(({ body }) => body);
   }
 
-  /** Whether this write may be in a run that `first` begins. See write_run_rules.ts. */
-  canRunWith(first: WriteOperation): boolean {
-    if (this.sessionEntry.partOf.length > 0 || !writesSameKeys(this.mutations, first.mutations)) return false;
+  /** See write_run_rules.ts. */
+  get mayJoinRun(): boolean {
+    if (this.sessionEntry.partOf.length > 0 || this.fence !== 'none' || this.conditions.ticket !== undefined)
+      return false;
     return mayBeInRun(this.mutations, this.conditions);
+  }
+
+  /** The user key to which a fence goes, if the write can have one. The owner of a ticket sends its own. */
+  get fenceKey(): Buffer | undefined {
+    const { checks, ticket } = this.conditions;
+    return ticket === undefined ? (this.#mutations[0] ?? checks?.[0])?.key : undefined;
+  }
+
+  override fitsInto(shard: CachedShard, cache: ShardCache): boolean {
+    return this.fence === 'sending' || super.fitsInto(shard, cache);
   }
 
   /** An upper bound for the size of the encoded command. */
@@ -264,11 +284,11 @@ export class WriteOperation extends Operation {
     return this.bytes + writeFramingBytesMax * (this.mutations.length + (this.conditions.checks?.length ?? 0));
   }
 
-  override encode(session: Session): void {
+  override encode(session: Session, follows = 0): void {
     const ackedBelow = session.ackedBelow(this.shardId);
     const { sequence, partOf } = this.sessionEntry;
     assert(sequence > 0 && ackedBelow <= sequence, 'a write is outstanding in the shard that it is sent to');
-    this.body = encodeWriteCommand({
+    const command = {
       sessionId: session.id,
       sequence,
       ackedBelow,
@@ -277,13 +297,35 @@ export class WriteOperation extends Operation {
       isRecent: this.maybeApplied && session.isRecent(this.sessionEntry),
       mutations: this.mutations,
       partOf,
+      follows,
       ...this.conditions,
-    });
+    };
+    this.body = encodeWriteCommand(this.#adapt(command));
+  }
+
+  #adapt(command: WriteCommand): WriteCommand {
+    const { ticket } = this.#conditions;
+    if (ticket !== undefined) {
+      // Another gateway may have used the ticket, so every attempt is a retry.
+      const { sessionId, sequence, ackedBelow } = ticket;
+      return { ...command, sessionId, sequence, ackedBelow, retry: true, isRecent: ticket.isRecent() };
+    }
+    if (this.fence === 'none') return command;
+    const checks = [{ key: must(this.fenceKey, 'the key of a fence'), revision: fenceRevision }];
+    const fence = { ...command, mutations: [], checks };
+    delete fence.transaction;
+    return fence;
   }
 
   override accept(kind: ResultKind, body: Buffer): boolean {
     if (kind !== ResultKind.write) return false;
     const result = decodeWriteResult(body);
+    if (this.fence === 'sending' && !result.applied) {
+      this.fence = 'refused';
+      // No later write of a run is applied before this one has an outcome.
+      if (result.wasUnseen === true) this.wasInLostRun = false;
+      return true;
+    }
     if (this.run !== null && result.followingRevisions !== undefined) {
       const applied = { applied: true, current: null, failedChecks: [], findings: [] };
       this.run.outcomes = result.followingRevisions.map((revision) => ({ revision, ...applied }));

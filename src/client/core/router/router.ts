@@ -2,6 +2,7 @@ import { assert } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { Keyspace, ShardRoute } from '../../../gen/skerry/v1/meta.js';
+import { chainedRunVersion } from '../../../model/cluster_version.js';
 import { decodeErrorResult, ResultKind, WireError } from '../../../net/wire/kv_codec.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
@@ -31,6 +32,7 @@ import { type CachedShard, ShardCache } from './shard_cache.js';
 import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
+import { ticketExpiredError } from './ticket.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../../base/timing_wheel.js';
 
@@ -108,6 +110,10 @@ export class Router implements SuspendingRouter {
       // Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond.
       abandonedMax: Math.ceil(limits.inFlightOps / 2),
       finish: (write) => this.#finish(write),
+      mayChain: (write, shard) =>
+        (port.knownClusterVersion ?? 0) >= chainedRunVersion &&
+        write.locate(this.cache) === shard &&
+        write.fitsInto(shard, this.cache),
     });
     this.#routeLookups = new RouteLookups(this.cache, (keys) => port.lookUp(keys));
     this.#eviction = new RouteEviction(this.cache, limits.cachedRoutes ?? Infinity, () => this.#wheel.list());
@@ -237,6 +243,9 @@ export class Router implements SuspendingRouter {
       if (operation instanceof SuspendableWrite && !operation.maybeApplied) {
         this.#writePolicy.suspend(operation);
         operation.onSuspended(indexes, this);
+      } else if (operation instanceof WriteOperation && operation.maybeApplied && operation.fenceKey !== undefined) {
+        operation.fence = 'sending';
+        this.#dispatch(operation);
       } else this.#fail(operation, keysInSeveralShardsError(operation));
       return;
     }
@@ -317,7 +326,9 @@ export class Router implements SuspendingRouter {
         this.#load.recordServed(operation, this.#admissionControl.admission, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
         this.#policyFor(operation).attemptSucceeded(operation);
-        this.#finish(operation);
+        if (!(operation instanceof WriteOperation) || operation.fence !== 'refused') this.#finish(operation);
+        else if (this.#writePolicy.restartAfterFence(operation)) this.#dispatch(operation);
+        else this.#fail(operation, keysInSeveralShardsError(operation));
         return;
       }
     } catch (error) {
@@ -346,6 +357,11 @@ export class Router implements SuspendingRouter {
     const { action, certain, code } = retryTable[kind];
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
+    const hasTicket = operation instanceof WriteOperation && operation.conditions.ticket !== undefined;
+    if (hasTicket && kind === 'sessionExpired' && !operation.maybeApplied) {
+      this.#fail(operation, ticketExpiredError());
+      return;
+    }
     if (this.#policyFor(operation).attemptFailed(operation, kind, reply)) {
       this.#backOff(operation, 0, false);
       return;

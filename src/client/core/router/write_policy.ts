@@ -3,11 +3,13 @@ import type { WireResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
 import type { LoadControl } from '../load/load_control.js';
 import type { AdmissionControl } from './admission_control.js';
+import { findNextInQueue } from './key_queues.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
 import { deadlineError, finalError, blockedError, noSessionError } from './operation_errors.js';
 import type { KeyGroups, OperationPolicy } from './operation_policy.js';
 import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
 import type { SessionWrites } from './session_writes.js';
+import type { CachedShard } from './shard_cache.js';
 import type { SuspendableWrite } from './suspendable_write.js';
 import { WriteRun } from './write_run.js';
 
@@ -20,6 +22,8 @@ interface WritePolicyContext {
   readonly abandonedMax: number;
   /** Finishes a write that already has its result. */
   finish(write: WriteOperation): void;
+  /** Whether a write can join a run to this shard that has other keys. */
+  mayChain(write: WriteOperation, shard: CachedShard): boolean;
 }
 
 /**
@@ -84,8 +88,26 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   }
 
   beginAttempt(write: WriteOperation, nowMs: number): void {
-    if (write.queueEntry.following === null) return;
-    write.run = WriteRun.begin(write, this.#admissionControl.successors(write), this.#writes, nowMs);
+    if (findNextInQueue(write.queueEntry) !== null) write.run = this.#beginRun(write, nowMs);
+  }
+
+  #beginRun(first: WriteOperation, nowMs: number): WriteRun | null {
+    const { shard } = first;
+    const mayChain = (write: WriteOperation): boolean => shard !== null && this.#context.mayChain(write, shard);
+    return WriteRun.begin(first, this.#admissionControl.successors(first), mayChain, this.#writes, nowMs);
+  }
+
+  /**
+   * Makes a write new again, after its fence has shown that it was not applied. Returns false if its condition may
+   * have failed in a run whose later writes were applied, because it would now come after them.
+   */
+  restartAfterFence(write: WriteOperation): boolean {
+    const { checks = [] } = write.conditions;
+    if (write.wasInLostRun && (checks.length > 0 || write.mutations.some(({ kind }) => kind === 'fold'))) return false;
+    write.fence = 'none';
+    write.maybeApplied = false;
+    this.#writes.renumber(write);
+    return true;
   }
 
   unpackRun(write: WriteOperation, body: Buffer): WireResult | null {
@@ -107,6 +129,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     if (run !== null) {
       this.#completeBatchedWrites(run);
       run.end(!certain);
+      write.wasInLostRun ||= !certain;
       if (action === 'fail' && !isExpiredUnapplied && run.outcomes.length === 0) run.separate();
       if (reply?.detail?.$case === 'invalidArgument' && reply.detail.value.field === 'following_writes') {
         // A store of an earlier release accepts only sets and deletes in a run, and has applied nothing.

@@ -9,11 +9,12 @@ import {
   type WireResult,
   type WriteResult,
 } from '../../../net/wire/kv_codec.js';
+import { writesSameKeys } from '../../../net/wire/write_run_rules.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
 import type { SessionWrites } from './session_writes.js';
 
 /**
- * A write run batches the writes that are queued behind a write to the same keys, and sends them with one
+ * A write run batches the writes that are queued behind a write to one of its keys, and sends them with one
  * attempt of that write. Otherwise each would need its own Raft round. The store applies each with its own
  * sequence number, and returns its own revision and result (docs/internals/protocol.md, "Write runs").
  *
@@ -37,21 +38,26 @@ export class WriteRun implements AttemptRun {
   static begin(
     first: WriteOperation,
     queued: Iterable<WriteOperation>,
+    mayChain: (write: WriteOperation) => boolean,
     writes: SessionWrites,
     nowMs: number,
   ): WriteRun | null {
-    const batchedWrites = selectBatchedWrites(first, queued, nowMs);
+    const batchedWrites = selectBatchedWrites(first, queued, mayChain, nowMs);
     if (batchedWrites.length === 0) return null;
     // A first attempt uses consecutive sequence numbers, so a shard's watermark cannot expire only a part of
     // the run.
     if (!first.maybeApplied) writes.renumber(first);
     for (const write of [first, ...batchedWrites]) writes.assignToShard(write, first.shardId);
+    let previous = first;
+    let isChained = false;
     for (const batched of batchedWrites) {
       batched.isBatched = true;
       batched.shardId = first.shardId;
       batched.version = first.version;
       batched.attempts++;
-      batched.encode(writes.session);
+      isChained ||= !writesSameKeys(batched.mutations, first.mutations);
+      batched.encode(writes.session, isChained ? previous.sessionEntry.sequence : 0);
+      previous = batched;
     }
     return new WriteRun(batchedWrites, writes);
   }
@@ -74,6 +80,7 @@ export class WriteRun implements AttemptRun {
       batched.isBatched = false;
       if (batched.done) continue;
       batched.maybeApplied ||= isUncertain;
+      batched.wasInLostRun ||= isUncertain;
       if (!batched.maybeApplied) this.#writes.renumber(batched);
     }
   }
@@ -88,15 +95,21 @@ export class WriteRun implements AttemptRun {
   }
 }
 
-function selectBatchedWrites(first: WriteOperation, queued: Iterable<WriteOperation>, nowMs: number): WriteOperation[] {
+function selectBatchedWrites(
+  first: WriteOperation,
+  queued: Iterable<WriteOperation>,
+  mayChain: (write: WriteOperation) => boolean,
+  nowMs: number,
+): WriteOperation[] {
   const batchedWrites: WriteOperation[] = [];
-  if (!first.canRunWith(first) || first.isSentAlone) return batchedWrites;
+  if (!first.mayJoinRun || first.isSentAlone) return batchedWrites;
   let bytes = first.encodedBytesMax;
   for (const write of queued) {
     bytes += write.encodedBytesMax;
     if (batchedWrites.length === followingWritesMax || bytes > writeRunBytesMax) break;
     // An abandoned write may still arrive, so later ones wait until the shard's watermark has passed it.
-    if (write.done || !write.canRunWith(first) || write.deadlineMs <= nowMs) break;
+    if (write.done || !write.mayJoinRun || write.deadlineMs <= nowMs) break;
+    if (!writesSameKeys(write.mutations, first.mutations) && !mayChain(write)) break;
     // A shard may reject a retry as expired but apply a first attempt, so a run never mixes the two.
     if (write.maybeApplied !== first.maybeApplied) break;
     batchedWrites.push(write);

@@ -7,6 +7,7 @@ import { invalidArgument, SkerryError } from '../../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
 import { mutationBytes } from '../mutations.js';
 import { type BatchContext, toBatchItem } from '../router/batch.js';
+import type { Ticket } from '../router/ticket.js';
 import { atomicWrite } from './commit_operation.js';
 import { commandWeight } from './commit_plan.js';
 import type { RangeRead } from './range_reads.js';
@@ -23,6 +24,7 @@ export interface CommitRequest {
   readonly reservation?: number | undefined;
   /** See WriteCommand. */
   readonly mirror?: Buffer | undefined;
+  readonly ticket?: Ticket | undefined;
   /**
    * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
    * an entry that is created and deleted in between.
@@ -46,7 +48,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
     ...checks.map(({ key }) => toBatchItem(core, key, null)),
   ];
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
-  const conditions = { checks, report, after, reservation, mirror: request.mirror };
+  const conditions = { checks, report, after, reservation, mirror: request.mirror, ticket: request.ticket };
   const isLarge = isLargeCommit(request);
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 

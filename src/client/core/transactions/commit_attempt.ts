@@ -3,7 +3,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
 import { sleep } from '../../../base/runtime.js';
-import type { CommitStep, TransactionId } from '../../../gen/skerry/v1/kv.js';
+import type { CommitStep, PreparedFindings, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import type { MutationResult, WriteResult } from '../../../net/wire/kv_codec.js';
 import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
@@ -153,7 +153,9 @@ export class CommitAttempt {
 
   async #commit(primary: CommitPart): Promise<AttemptOutcome> {
     assert(this.#latest > 0, 'a two-phase commit has taken a lock');
-    const value = { ...this.#head, earliest: this.#earliest, latest: this.#latest, ...this.#recordedKeys() };
+    const { ticket, report } = this.#content;
+    const prepared = ticket !== undefined && report ? this.#listPrepared() : undefined;
+    const value = { ...this.#head, earliest: this.#earliest, latest: this.#latest, prepared, ...this.#recordedKeys() };
     this.#write.maybeApplied = true;
     let result: WriteResult;
     try {
@@ -164,6 +166,15 @@ export class CommitAttempt {
       return this.#rollBack(classifyError(error));
     }
     const commit = commitFromResult(result);
+    if (commit.kind === 'committed' && ticket !== undefined) {
+      const findings = result.findings.map((one) => ({ ...one, counter: Buffer.from(one.counter) }));
+      const outcome = applied(commit.revision, findings);
+      // Another attempt with the ticket may have committed. It wrote the same keys, so a write lock of this one
+      // was either rolled back before that commit, or taken after it and has a higher revision.
+      if (commit.revision <= this.#latest) return this.#rollBack(outcome);
+      this.#committed(commit.revision);
+      return outcome;
+    }
     if (commit.kind === 'committed') {
       this.#results.push({ part: primary, result });
       return this.#committed(commit.revision);
@@ -172,6 +183,13 @@ export class CommitAttempt {
     return this.#rollBack(
       commit.kind === 'late' ? { kind: 'retry', clock: commit.clock } : conflict([{ part: primary, result }]),
     );
+  }
+
+  #listPrepared(): PreparedFindings {
+    const all = this.#results
+      .flatMap(({ part, result }) => result.findings.map((one, at) => ({ one, index: part.mutationIndexes[at] ?? 0 })))
+      .sort((a, b) => a.index - b.index);
+    return { findings: all.map(({ one }) => one), indexes: all.map(({ index }) => index) };
   }
 
   /** The commit record says where the write locks are. Read locks do not depend on the outcome. */
@@ -255,9 +273,17 @@ export class CommitAttempt {
    */
   #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep): Promise<WriteResult> {
     const { report, reservation, mirror } = this.#content;
+    const ticket = step.$case === 'commit' ? this.#content.ticket : undefined;
     const [key = this.#write.key, ...moreKeys] = keys;
     return new Promise((resolve, reject) => {
-      const conditions = { checks: part?.checks ?? [], report, reservation, mirror, transaction: encodeStep(step) };
+      const conditions = {
+        checks: part?.checks ?? [],
+        report,
+        reservation,
+        mirror,
+        ticket,
+        transaction: encodeStep(step),
+      };
       const init = stepInit(key, this.#write.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
       this.#port.submit(this.#lastStep, undefined, step.$case === 'commit' ? 'commit' : 'noWait');

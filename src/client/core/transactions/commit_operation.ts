@@ -1,6 +1,6 @@
 import type { Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import { additionalKeys, type BatchContext, type BatchItem, createInit } from '../router/batch.js';
-import type { OperationInit, WriteConditions, WriteOperation } from '../router/operation.js';
+import type { OperationInit, WriteConditions } from '../router/operation.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { CachedShard, ShardCache } from '../router/shard_cache.js';
 import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
@@ -31,6 +31,9 @@ export class CommitOperation extends SuspendableWrite {
     super(init, moreKeys, mutations, resolve, conditions);
     this.#port = port;
     this.#extras = extras;
+    const { ticket } = conditions;
+    // Calls of the gateway have no order, and the primary takes no lock, so its writes need not wait in line.
+    if (ticket !== undefined) this.queueEntry.unorderedKey = port.encodedKey(ticket.key);
   }
 
   /** A large write and one with range locks need two-phase commit even in one shard. */
@@ -42,14 +45,23 @@ export class CommitOperation extends SuspendableWrite {
     return this.#isOneCommand && super.fitsInto(shard, cache);
   }
 
-  override canRunWith(first: WriteOperation): boolean {
-    return this.#isOneCommand && super.canRunWith(first);
+  override get mayJoinRun(): boolean {
+    return this.#isOneCommand && super.mayJoinRun;
   }
 
   override onSuspended(groups: KeyGroups, router: SuspendingRouter): void {
     if (this.#coordinator === null) {
-      const { checks = [], report = false, after = 0, reservation = 0, mirror } = this.conditions;
-      const content = { mutations: this.mutations, checks, report, after, reservation, mirror, ...this.#extras };
+      const { checks = [], report = false, after = 0, reservation = 0, mirror, ticket } = this.conditions;
+      const content = {
+        mutations: this.mutations,
+        checks,
+        report,
+        after,
+        reservation,
+        mirror,
+        ticket,
+        ...this.#extras,
+      };
       this.#coordinator = new Coordinator(this.#port, router, this, content);
     }
     void this.#coordinator.attempt(groups);

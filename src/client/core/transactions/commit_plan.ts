@@ -10,6 +10,7 @@ import {
 import { type Check, type Mutation, needsFullEntry } from '../../../net/wire/kv_codec.js';
 import * as limits from '../../limits.js';
 import { mutationBytes } from '../mutations.js';
+import type { Ticket } from '../router/ticket.js';
 import type { TransactionPort } from './steps.js';
 
 /** A span of encoded keys. In a hash keyspace, it contains only the user keys with `prefix`. */
@@ -52,6 +53,7 @@ export interface WriteContent extends CommitExtras {
   readonly reservation: number;
   /** See WriteCommand. A shard stores the record only at the commit point. */
   readonly mirror?: Buffer | undefined;
+  readonly ticket?: Ticket | undefined;
 }
 
 /** One command of a write, with the indexes of its mutations and checks in the whole write. */
@@ -80,7 +82,7 @@ export function planCommit(content: WriteContent, groups: readonly (readonly num
   }
   const chunks = content.isLarge === true ? groups.flatMap((group) => splitGroup(content, group)) : groups;
   const parts = chunks.map((chunk) => buildPart(content, chunk));
-  const written = parts.filter(({ mutations }) => mutations.length > 0);
+  const written = parts.filter(({ writtenKeys }) => writtenKeys.some((key) => content.ticket?.key.equals(key) ?? true));
   const candidates = written.length > 0 ? written : parts;
   // Every lock stores the primary key, so a large transaction takes the shortest one. Otherwise the part with
   // the most mutations is the best choice, because the primary's mutations need no locks.

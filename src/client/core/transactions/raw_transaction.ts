@@ -10,6 +10,7 @@ import { scanPageRowsDefault } from '../../limits.js';
 import { type ClientMutation, toWireMutation } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
+import type { Ticket } from '../router/ticket.js';
 import type { PrefixedSpan } from './commit_plan.js';
 import { CountedRange, prefixedSpan, readPages, ScannedRange } from './range_reads.js';
 import { ReadSet } from './read_set.js';
@@ -62,6 +63,7 @@ export type RawTransaction = Pick<
   | 'requireValidation'
   | 'roundTrips'
   | 'bufferedBytes'
+  | 'ticket'
 >;
 
 /** Implements RawTransaction, and gives the runner access to the read set and the buffered writes. */
@@ -70,6 +72,8 @@ export class TransactionAttempt {
   readonly reads: ReadSet;
   /** @internal */
   readonly requirements: Requirement[] = [];
+  /** @internal The ticket with which the attempt commits its writes. */
+  ticket: Ticket | undefined;
   /** @internal The calls that are reading. A scan counts only while it fetches its next entry. */
   readsInFlight = 0;
   /** @internal Called with each new value of `readsInFlight`. */

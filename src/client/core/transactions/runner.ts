@@ -194,8 +194,17 @@ export class TransactionRunner {
     const { reads, requirements } = transaction;
     const reservation = (progress.turn ?? progress).reservation?.number;
     const commit = (write: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
-      const { mutations = [], checks = reads.checks(), report, after } = write;
-      const merged = { mutations, checks, report, after, ranges: reads.ranges, reservation, allowUnlockedRanges };
+      const { mutations = [], checks = reads.checks(), report, after, ticket } = write;
+      const merged = {
+        mutations,
+        checks,
+        report,
+        after,
+        ticket,
+        ranges: reads.ranges,
+        reservation,
+        allowUnlockedRanges,
+      };
       context.lane = reads.lane;
       return commitAtomically(
         isLargeCommit(merged) ? context : withRequestTimeout(context, request.requestTimeoutMs),
@@ -232,12 +241,14 @@ export class TransactionRunner {
       checks,
       report: request.report,
       after: request.after,
+      ticket: transaction.ticket,
     });
     const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
     if (unmet !== undefined) throw unmet.error();
     if (!applied) return null;
-    // The leader has already ended the reservation of a write to one key.
+    // The leader has already ended the reservation of a write to one key in this client's session.
     if (
+      transaction.ticket === undefined &&
       checks.length === 1 &&
       mutations.length === 1 &&
       isSameKey(checks[0], mutations[0]) &&

@@ -337,6 +337,11 @@ export interface WriteCommand {
    * empty, it is a MirrorRecord that is stored with the write. It needs cluster version 6.
    */
   mirror?: Uint8Array | undefined;
+  /**
+   * In a write run: the sequence of the previous write. This one is applied only if the shard has recorded the
+   * outcome of that one, so the two may have different keys. It needs cluster version 11.
+   */
+  follows?: number | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/internals/protocol.md. */
@@ -396,6 +401,18 @@ export interface CommitStep {
   lifetimeMs?: number | undefined;
   /** Replaces `keys` in a large transaction: a range that contains all of them. It needs cluster version 3. */
   span?: EncodedRange | undefined;
+  /**
+   * The shard adds these to the results of this step, so that a retry by another coordinator gets them all. It
+   * needs cluster version 11.
+   */
+  prepared?: PreparedFindings | undefined;
+}
+
+/** The results of the mutations that a transaction has prepared in other shards. */
+export interface PreparedFindings {
+  findings: Finding[];
+  /** The position of each among the mutations of the whole write, in ascending order. */
+  indexes: number[];
 }
 
 /** SettleStep resolves the locks and removes the commit records of transactions at some keys. */
@@ -1002,6 +1019,8 @@ export interface WriteResult {
   followingRevisions: number[];
   /** For a ReleaseStep that has not finished its range, the encoded key at which the next step must start. */
   resumeKey?: Uint8Array | undefined;
+  /** For a fence: true if the shard had no outcome for its sequence, so that no check of the write has failed. */
+  wasUnseen?: boolean | undefined;
 }
 
 /**
@@ -2818,6 +2837,7 @@ function createBaseWriteCommand(): WriteCommand {
     reservation: undefined,
     shardVersion: undefined,
     mirror: undefined,
+    follows: undefined,
   };
 }
 
@@ -2871,6 +2891,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.mirror !== undefined) {
       writer.uint32(114).bytes(message.mirror);
+    }
+    if (message.follows !== undefined) {
+      writer.uint32(128).uint64(message.follows);
     }
     return writer;
   },
@@ -3018,6 +3041,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.mirror = reader.bytes();
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.follows = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3053,6 +3084,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.reservation = object.reservation ?? undefined;
     message.shardVersion = object.shardVersion ?? undefined;
     message.mirror = object.mirror ?? undefined;
+    message.follows = object.follows ?? undefined;
     return message;
   },
 };
@@ -3390,6 +3422,7 @@ function createBaseCommitStep(): CommitStep {
     keys: [],
     lifetimeMs: undefined,
     span: undefined,
+    prepared: undefined,
   };
 }
 
@@ -3415,6 +3448,9 @@ export const CommitStep: MessageFns<CommitStep> = {
     }
     if (message.span !== undefined) {
       EncodedRange.encode(message.span, writer.uint32(58).fork()).join();
+    }
+    if (message.prepared !== undefined) {
+      PreparedFindings.encode(message.prepared, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -3488,6 +3524,14 @@ export const CommitStep: MessageFns<CommitStep> = {
             message.span = EncodedRange.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.prepared = PreparedFindings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3513,6 +3557,91 @@ export const CommitStep: MessageFns<CommitStep> = {
     message.lifetimeMs = object.lifetimeMs ?? undefined;
     message.span =
       object.span !== undefined && object.span !== null ? EncodedRange.fromPartial(object.span) : undefined;
+    message.prepared =
+      object.prepared !== undefined && object.prepared !== null
+        ? PreparedFindings.fromPartial(object.prepared)
+        : undefined;
+    return message;
+  },
+};
+
+function createBasePreparedFindings(): PreparedFindings {
+  return { findings: [], indexes: [] };
+}
+
+export const PreparedFindings: MessageFns<PreparedFindings> = {
+  encode(message: PreparedFindings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.findings) {
+      Finding.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.indexes.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.indexes) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PreparedFindings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePreparedFindings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.findings.push(Finding.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.indexes.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.indexes.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PreparedFindings>): PreparedFindings {
+    return PreparedFindings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PreparedFindings>): PreparedFindings {
+    const message = createBasePreparedFindings();
+    message.findings = object.findings?.map((e) => Finding.fromPartial(e)) || [];
+    message.indexes = object.indexes?.map((e) => e) || [];
     return message;
   },
 };
@@ -8089,6 +8218,7 @@ function createBaseWriteResult(): WriteResult {
     lockedKeys: [],
     followingRevisions: [],
     resumeKey: undefined,
+    wasUnseen: undefined,
   };
 }
 
@@ -8125,6 +8255,9 @@ export const WriteResult: MessageFns<WriteResult> = {
     }
     if (message.resumeKey !== undefined) {
       writer.uint32(66).bytes(message.resumeKey);
+    }
+    if (message.wasUnseen !== undefined) {
+      writer.uint32(72).bool(message.wasUnseen);
     }
     return writer;
   },
@@ -8226,6 +8359,14 @@ export const WriteResult: MessageFns<WriteResult> = {
             message.resumeKey = reader.bytes();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.wasUnseen = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8251,6 +8392,7 @@ export const WriteResult: MessageFns<WriteResult> = {
     message.lockedKeys = object.lockedKeys?.map((e) => e) || [];
     message.followingRevisions = object.followingRevisions?.map((e) => e) || [];
     message.resumeKey = object.resumeKey ?? undefined;
+    message.wasUnseen = object.wasUnseen ?? undefined;
     return message;
   },
 };

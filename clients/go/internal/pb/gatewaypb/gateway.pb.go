@@ -734,6 +734,8 @@ type WriteRequest struct {
 	Mutations      []*Mutation            `protobuf:"bytes,4,rep,name=mutations,proto3" json:"mutations,omitempty"`
 	IdempotencyKey string                 `protobuf:"bytes,5,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	ReservedKeys   bool                   `protobuf:"varint,6,opt,name=reserved_keys,json=reservedKeys,proto3" json:"reserved_keys,omitempty"`
+	Ticket         *Ticket                `protobuf:"bytes,7,opt,name=ticket,proto3,oneof" json:"ticket,omitempty"`
+	IsTransaction  *bool                  `protobuf:"varint,8,opt,name=is_transaction,json=isTransaction,proto3,oneof" json:"is_transaction,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -810,6 +812,96 @@ func (x *WriteRequest) GetReservedKeys() bool {
 	return false
 }
 
+func (x *WriteRequest) GetTicket() *Ticket {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+func (x *WriteRequest) GetIsTransaction() bool {
+	if x != nil && x.IsTransaction != nil {
+		return *x.IsTransaction
+	}
+	return false
+}
+
+type Ticket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	AckedBelow    uint64                 `protobuf:"varint,3,opt,name=acked_below,json=ackedBelow,proto3" json:"acked_below,omitempty"`
+	Key           []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	IssuedAtMs    uint64                 `protobuf:"varint,5,opt,name=issued_at_ms,json=issuedAtMs,proto3" json:"issued_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ticket) Reset() {
+	*x = Ticket{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ticket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ticket) ProtoMessage() {}
+
+func (x *Ticket) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
+func (*Ticket) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Ticket) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
+}
+
+func (x *Ticket) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *Ticket) GetAckedBelow() uint64 {
+	if x != nil {
+		return x.AckedBelow
+	}
+	return 0
+}
+
+func (x *Ticket) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Ticket) GetIssuedAtMs() uint64 {
+	if x != nil {
+		return x.IssuedAtMs
+	}
+	return 0
+}
+
 type WriteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Applied       bool                   `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
@@ -823,7 +915,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +927,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +940,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WriteResponse) GetApplied() bool {
@@ -896,7 +988,7 @@ type MutationResult struct {
 
 func (x *MutationResult) Reset() {
 	*x = MutationResult{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1000,7 @@ func (x *MutationResult) String() string {
 func (*MutationResult) ProtoMessage() {}
 
 func (x *MutationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1013,7 @@ func (x *MutationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationResult.ProtoReflect.Descriptor instead.
 func (*MutationResult) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MutationResult) GetFound() bool {
@@ -952,7 +1044,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1056,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1069,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -1032,7 +1124,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1136,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1149,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -1088,7 +1180,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1192,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1205,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Change) GetType() ChangeType {
@@ -1173,7 +1265,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1277,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1290,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangesRequest) GetKeyspace() string {
@@ -1263,7 +1355,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1367,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1380,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangesResponse) GetChanges() []*Change {
@@ -1340,7 +1432,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1444,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1457,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LockRequest) GetRequest() isLockRequest_Request {
@@ -1441,7 +1533,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1545,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1558,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AcquireLock) GetKeyspace() string {
@@ -1543,7 +1635,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1647,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1660,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LockResponse) GetToken() uint64 {
@@ -1604,7 +1696,7 @@ type GetManyRequest struct {
 
 func (x *GetManyRequest) Reset() {
 	*x = GetManyRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1708,7 @@ func (x *GetManyRequest) String() string {
 func (*GetManyRequest) ProtoMessage() {}
 
 func (x *GetManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1721,7 @@ func (x *GetManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetManyRequest.ProtoReflect.Descriptor instead.
 func (*GetManyRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetManyRequest) GetKeyspace() string {
@@ -1669,7 +1761,7 @@ type GetManyResponse struct {
 
 func (x *GetManyResponse) Reset() {
 	*x = GetManyResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +1773,7 @@ func (x *GetManyResponse) String() string {
 func (*GetManyResponse) ProtoMessage() {}
 
 func (x *GetManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +1786,7 @@ func (x *GetManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetManyResponse.ProtoReflect.Descriptor instead.
 func (*GetManyResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{20}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetManyResponse) GetResults() []*GetResponse {
@@ -1717,7 +1809,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +1821,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +1834,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{21}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CountRequest) GetKeyspace() string {
@@ -1789,7 +1881,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1893,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1906,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{22}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CountResponse) GetCount() uint64 {
@@ -1835,7 +1927,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1939,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1952,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{23}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteRangeRequest) GetKeyspace() string {
@@ -1892,7 +1984,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +1996,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2009,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{24}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{25}
 }
 
 type TransactionRequest struct {
@@ -1935,13 +2027,14 @@ type TransactionRequest struct {
 	Mutations     []*Mutation                  `protobuf:"bytes,8,rep,name=mutations,proto3" json:"mutations,omitempty"`
 	Messages      []*NewMessage                `protobuf:"bytes,9,rep,name=messages,proto3" json:"messages,omitempty"`
 	Holding       []*HeldLock                  `protobuf:"bytes,10,rep,name=holding,proto3" json:"holding,omitempty"`
+	Ticket        *Ticket                      `protobuf:"bytes,11,opt,name=ticket,proto3,oneof" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransactionRequest) Reset() {
 	*x = TransactionRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2046,7 @@ func (x *TransactionRequest) String() string {
 func (*TransactionRequest) ProtoMessage() {}
 
 func (x *TransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2059,7 @@ func (x *TransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionRequest.ProtoReflect.Descriptor instead.
 func (*TransactionRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{25}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransactionRequest) GetRequest() isTransactionRequest_Request {
@@ -2060,6 +2153,13 @@ func (x *TransactionRequest) GetHolding() []*HeldLock {
 	return nil
 }
 
+func (x *TransactionRequest) GetTicket() *Ticket {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
 type isTransactionRequest_Request interface {
 	isTransactionRequest_Request()
 }
@@ -2121,7 +2221,7 @@ type BeginTransaction struct {
 
 func (x *BeginTransaction) Reset() {
 	*x = BeginTransaction{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2233,7 @@ func (x *BeginTransaction) String() string {
 func (*BeginTransaction) ProtoMessage() {}
 
 func (x *BeginTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2246,7 @@ func (x *BeginTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTransaction.ProtoReflect.Descriptor instead.
 func (*BeginTransaction) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{26}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BeginTransaction) GetKeyspace() string {
@@ -2217,7 +2317,7 @@ type TransactionResponse struct {
 
 func (x *TransactionResponse) Reset() {
 	*x = TransactionResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2329,7 @@ func (x *TransactionResponse) String() string {
 func (*TransactionResponse) ProtoMessage() {}
 
 func (x *TransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2342,7 @@ func (x *TransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionResponse.ProtoReflect.Descriptor instead.
 func (*TransactionResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{27}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransactionResponse) GetResponse() isTransactionResponse_Response {
@@ -2378,7 +2478,7 @@ type TransactionAttempt struct {
 
 func (x *TransactionAttempt) Reset() {
 	*x = TransactionAttempt{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2490,7 @@ func (x *TransactionAttempt) String() string {
 func (*TransactionAttempt) ProtoMessage() {}
 
 func (x *TransactionAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2503,7 @@ func (x *TransactionAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionAttempt.ProtoReflect.Descriptor instead.
 func (*TransactionAttempt) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{28}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransactionAttempt) GetNumber() uint32 {
@@ -2429,7 +2529,7 @@ type TransactionCommitted struct {
 
 func (x *TransactionCommitted) Reset() {
 	*x = TransactionCommitted{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2541,7 @@ func (x *TransactionCommitted) String() string {
 func (*TransactionCommitted) ProtoMessage() {}
 
 func (x *TransactionCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2554,7 @@ func (x *TransactionCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionCommitted.ProtoReflect.Descriptor instead.
 func (*TransactionCommitted) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{29}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TransactionCommitted) GetRevision() uint64 {
@@ -2468,13 +2568,14 @@ type ResolveTransactionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	TransactionId string                 `protobuf:"bytes,2,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
+	Ticket        *Ticket                `protobuf:"bytes,3,opt,name=ticket,proto3,oneof" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResolveTransactionRequest) Reset() {
 	*x = ResolveTransactionRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2587,7 @@ func (x *ResolveTransactionRequest) String() string {
 func (*ResolveTransactionRequest) ProtoMessage() {}
 
 func (x *ResolveTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2600,7 @@ func (x *ResolveTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTransactionRequest.ProtoReflect.Descriptor instead.
 func (*ResolveTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{30}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResolveTransactionRequest) GetKeyspace() string {
@@ -2516,6 +2617,13 @@ func (x *ResolveTransactionRequest) GetTransactionId() string {
 	return ""
 }
 
+func (x *ResolveTransactionRequest) GetTicket() *Ticket {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
 type ResolveTransactionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Committed     bool                   `protobuf:"varint,1,opt,name=committed,proto3" json:"committed,omitempty"`
@@ -2526,7 +2634,7 @@ type ResolveTransactionResponse struct {
 
 func (x *ResolveTransactionResponse) Reset() {
 	*x = ResolveTransactionResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2646,7 @@ func (x *ResolveTransactionResponse) String() string {
 func (*ResolveTransactionResponse) ProtoMessage() {}
 
 func (x *ResolveTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2659,7 @@ func (x *ResolveTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTransactionResponse.ProtoReflect.Descriptor instead.
 func (*ResolveTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{31}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ResolveTransactionResponse) GetCommitted() bool {
@@ -2580,7 +2688,7 @@ type NewMessage struct {
 
 func (x *NewMessage) Reset() {
 	*x = NewMessage{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2700,7 @@ func (x *NewMessage) String() string {
 func (*NewMessage) ProtoMessage() {}
 
 func (x *NewMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2713,7 @@ func (x *NewMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMessage.ProtoReflect.Descriptor instead.
 func (*NewMessage) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{32}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NewMessage) GetQueue() []byte {
@@ -2647,7 +2755,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2767,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +2780,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{33}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EnqueueRequest) GetKeyspace() string {
@@ -2705,7 +2813,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2825,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2838,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{34}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EnqueueResponse) GetIds() []string {
@@ -2750,7 +2858,7 @@ type WriteAndEnqueueRequest struct {
 
 func (x *WriteAndEnqueueRequest) Reset() {
 	*x = WriteAndEnqueueRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2762,7 +2870,7 @@ func (x *WriteAndEnqueueRequest) String() string {
 func (*WriteAndEnqueueRequest) ProtoMessage() {}
 
 func (x *WriteAndEnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2775,7 +2883,7 @@ func (x *WriteAndEnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteAndEnqueueRequest.ProtoReflect.Descriptor instead.
 func (*WriteAndEnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WriteAndEnqueueRequest) GetWrite() *WriteRequest {
@@ -2801,7 +2909,7 @@ type WriteAndEnqueueResponse struct {
 
 func (x *WriteAndEnqueueResponse) Reset() {
 	*x = WriteAndEnqueueResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2921,7 @@ func (x *WriteAndEnqueueResponse) String() string {
 func (*WriteAndEnqueueResponse) ProtoMessage() {}
 
 func (x *WriteAndEnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2934,7 @@ func (x *WriteAndEnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteAndEnqueueResponse.ProtoReflect.Descriptor instead.
 func (*WriteAndEnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WriteAndEnqueueResponse) GetWrite() *WriteResponse {
@@ -2855,7 +2963,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +2975,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +2988,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ConsumeRequest) GetRequest() isConsumeRequest_Request {
@@ -3017,7 +3125,7 @@ type StartConsumer struct {
 
 func (x *StartConsumer) Reset() {
 	*x = StartConsumer{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3137,7 @@ func (x *StartConsumer) String() string {
 func (*StartConsumer) ProtoMessage() {}
 
 func (x *StartConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3150,7 @@ func (x *StartConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartConsumer.ProtoReflect.Descriptor instead.
 func (*StartConsumer) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StartConsumer) GetKeyspace() string {
@@ -3132,7 +3240,7 @@ type FailDelivery struct {
 
 func (x *FailDelivery) Reset() {
 	*x = FailDelivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3252,7 @@ func (x *FailDelivery) String() string {
 func (*FailDelivery) ProtoMessage() {}
 
 func (x *FailDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3265,7 @@ func (x *FailDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailDelivery.ProtoReflect.Descriptor instead.
 func (*FailDelivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FailDelivery) GetDeliveryId() uint64 {
@@ -3191,7 +3299,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3311,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3324,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ConsumeResponse) GetResponse() isConsumeResponse_Response {
@@ -3328,7 +3436,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3448,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3461,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Delivery) GetDeliveryId() uint64 {
@@ -3422,7 +3530,7 @@ type AcceptedDelivery struct {
 
 func (x *AcceptedDelivery) Reset() {
 	*x = AcceptedDelivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3542,7 @@ func (x *AcceptedDelivery) String() string {
 func (*AcceptedDelivery) ProtoMessage() {}
 
 func (x *AcceptedDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3555,7 @@ func (x *AcceptedDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedDelivery.ProtoReflect.Descriptor instead.
 func (*AcceptedDelivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AcceptedDelivery) GetDeliveryId() uint64 {
@@ -3474,7 +3582,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +3594,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +3607,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Claim) GetReceipt() []byte {
@@ -3526,7 +3634,7 @@ type RenewClaimsRequest struct {
 
 func (x *RenewClaimsRequest) Reset() {
 	*x = RenewClaimsRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3538,7 +3646,7 @@ func (x *RenewClaimsRequest) String() string {
 func (*RenewClaimsRequest) ProtoMessage() {}
 
 func (x *RenewClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3551,7 +3659,7 @@ func (x *RenewClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewClaimsRequest.ProtoReflect.Descriptor instead.
 func (*RenewClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RenewClaimsRequest) GetConsumer() *StartConsumer {
@@ -3577,7 +3685,7 @@ type RenewClaimsResponse struct {
 
 func (x *RenewClaimsResponse) Reset() {
 	*x = RenewClaimsResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3697,7 @@ func (x *RenewClaimsResponse) String() string {
 func (*RenewClaimsResponse) ProtoMessage() {}
 
 func (x *RenewClaimsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3710,7 @@ func (x *RenewClaimsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewClaimsResponse.ProtoReflect.Descriptor instead.
 func (*RenewClaimsResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RenewClaimsResponse) GetClaims() []*Claim {
@@ -3627,7 +3735,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +3747,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +3760,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Settlement) GetReceipt() []byte {
@@ -3728,7 +3836,7 @@ type SettleClaimsRequest struct {
 
 func (x *SettleClaimsRequest) Reset() {
 	*x = SettleClaimsRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3740,7 +3848,7 @@ func (x *SettleClaimsRequest) String() string {
 func (*SettleClaimsRequest) ProtoMessage() {}
 
 func (x *SettleClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3753,7 +3861,7 @@ func (x *SettleClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleClaimsRequest.ProtoReflect.Descriptor instead.
 func (*SettleClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SettleClaimsRequest) GetConsumer() *StartConsumer {
@@ -3778,7 +3886,7 @@ type SettleClaimsResponse struct {
 
 func (x *SettleClaimsResponse) Reset() {
 	*x = SettleClaimsResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3790,7 +3898,7 @@ func (x *SettleClaimsResponse) String() string {
 func (*SettleClaimsResponse) ProtoMessage() {}
 
 func (x *SettleClaimsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3803,7 +3911,7 @@ func (x *SettleClaimsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleClaimsResponse.ProtoReflect.Descriptor instead.
 func (*SettleClaimsResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
 }
 
 type CountMessagesRequest struct {
@@ -3816,7 +3924,7 @@ type CountMessagesRequest struct {
 
 func (x *CountMessagesRequest) Reset() {
 	*x = CountMessagesRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +3936,7 @@ func (x *CountMessagesRequest) String() string {
 func (*CountMessagesRequest) ProtoMessage() {}
 
 func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +3949,7 @@ func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountMessagesRequest.ProtoReflect.Descriptor instead.
 func (*CountMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CountMessagesRequest) GetKeyspace() string {
@@ -3867,7 +3975,7 @@ type CountMessagesResponse struct {
 
 func (x *CountMessagesResponse) Reset() {
 	*x = CountMessagesResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3879,7 +3987,7 @@ func (x *CountMessagesResponse) String() string {
 func (*CountMessagesResponse) ProtoMessage() {}
 
 func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3892,7 +4000,7 @@ func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountMessagesResponse.ProtoReflect.Descriptor instead.
 func (*CountMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CountMessagesResponse) GetCount() uint64 {
@@ -3912,7 +4020,7 @@ type LeasedEntry struct {
 
 func (x *LeasedEntry) Reset() {
 	*x = LeasedEntry{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4032,7 @@ func (x *LeasedEntry) String() string {
 func (*LeasedEntry) ProtoMessage() {}
 
 func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4045,7 @@ func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasedEntry.ProtoReflect.Descriptor instead.
 func (*LeasedEntry) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LeasedEntry) GetKey() []byte {
@@ -3965,7 +4073,7 @@ type RenewLeaseRequest struct {
 
 func (x *RenewLeaseRequest) Reset() {
 	*x = RenewLeaseRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4085,7 @@ func (x *RenewLeaseRequest) String() string {
 func (*RenewLeaseRequest) ProtoMessage() {}
 
 func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4098,7 @@ func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseRequest.ProtoReflect.Descriptor instead.
 func (*RenewLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{52}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RenewLeaseRequest) GetKeyspace() string {
@@ -4024,7 +4132,7 @@ type RenewLeaseResponse struct {
 
 func (x *RenewLeaseResponse) Reset() {
 	*x = RenewLeaseResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4144,7 @@ func (x *RenewLeaseResponse) String() string {
 func (*RenewLeaseResponse) ProtoMessage() {}
 
 func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4157,7 @@ func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseResponse.ProtoReflect.Descriptor instead.
 func (*RenewLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{53}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RenewLeaseResponse) GetValidForMs() uint32 {
@@ -4076,7 +4184,7 @@ type ReleaseLeaseRequest struct {
 
 func (x *ReleaseLeaseRequest) Reset() {
 	*x = ReleaseLeaseRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4196,7 @@ func (x *ReleaseLeaseRequest) String() string {
 func (*ReleaseLeaseRequest) ProtoMessage() {}
 
 func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4209,7 @@ func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLeaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{54}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReleaseLeaseRequest) GetKeyspace() string {
@@ -4126,7 +4234,7 @@ type ReleaseLeaseResponse struct {
 
 func (x *ReleaseLeaseResponse) Reset() {
 	*x = ReleaseLeaseResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4246,7 @@ func (x *ReleaseLeaseResponse) String() string {
 func (*ReleaseLeaseResponse) ProtoMessage() {}
 
 func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4259,7 @@ func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLeaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{55}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{56}
 }
 
 type LockHolder struct {
@@ -4164,7 +4272,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4176,7 +4284,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4189,7 +4297,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{56}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LockHolder) GetToken() uint64 {
@@ -4216,7 +4324,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4336,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4349,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{57}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetLockRequest) GetKeyspace() string {
@@ -4267,7 +4375,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4387,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4400,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{58}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetLockResponse) GetHolder() *LockHolder {
@@ -4313,7 +4421,7 @@ type WatchLockRequest struct {
 
 func (x *WatchLockRequest) Reset() {
 	*x = WatchLockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4433,7 @@ func (x *WatchLockRequest) String() string {
 func (*WatchLockRequest) ProtoMessage() {}
 
 func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4446,7 @@ func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLockRequest.ProtoReflect.Descriptor instead.
 func (*WatchLockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{59}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchLockRequest) GetKeyspace() string {
@@ -4372,7 +4480,7 @@ type WatchLockResponse struct {
 
 func (x *WatchLockResponse) Reset() {
 	*x = WatchLockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4384,7 +4492,7 @@ func (x *WatchLockResponse) String() string {
 func (*WatchLockResponse) ProtoMessage() {}
 
 func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4397,7 +4505,7 @@ func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLockResponse.ProtoReflect.Descriptor instead.
 func (*WatchLockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{60}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchLockResponse) GetHolder() *LockHolder {
@@ -4463,14 +4571,27 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\a \x01(\x04R\x05ttlMs\x12\x1f\n" +
 	"\vkeep_expiry\x18\b \x01(\bR\n" +
 	"keepExpiryB\x04\n" +
-	"\x02op\"\xa5\x02\n" +
+	"\x02op\"\xaa\x03\n" +
 	"\fWriteRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x123\n" +
 	"\x06checks\x18\x02 \x03(\v2\x1b.skerry_go.gateway.v1.CheckR\x06checks\x128\n" +
 	"\aholding\x18\x03 \x03(\v2\x1e.skerry_go.gateway.v1.HeldLockR\aholding\x12<\n" +
 	"\tmutations\x18\x04 \x03(\v2\x1e.skerry_go.gateway.v1.MutationR\tmutations\x12'\n" +
 	"\x0fidempotency_key\x18\x05 \x01(\tR\x0eidempotencyKey\x12#\n" +
-	"\rreserved_keys\x18\x06 \x01(\bR\freservedKeys\"\xc9\x01\n" +
+	"\rreserved_keys\x18\x06 \x01(\bR\freservedKeys\x129\n" +
+	"\x06ticket\x18\a \x01(\v2\x1c.skerry_go.gateway.v1.TicketH\x00R\x06ticket\x88\x01\x01\x12*\n" +
+	"\x0eis_transaction\x18\b \x01(\bH\x01R\risTransaction\x88\x01\x01B\t\n" +
+	"\a_ticketB\x11\n" +
+	"\x0f_is_transaction\"\x98\x01\n" +
+	"\x06Ticket\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x1f\n" +
+	"\vacked_below\x18\x03 \x01(\x04R\n" +
+	"ackedBelow\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12 \n" +
+	"\fissued_at_ms\x18\x05 \x01(\x04R\n" +
+	"issuedAtMs\"\xc9\x01\n" +
 	"\rWriteResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12#\n" +
@@ -4555,7 +4676,7 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x124\n" +
 	"\x05range\x18\x02 \x01(\v2\x1e.skerry_go.gateway.v1.KeyRangeR\x05range\x12#\n" +
 	"\rreserved_keys\x18\x03 \x01(\bR\freservedKeys\"\x15\n" +
-	"\x13DeleteRangeResponse\"\xa0\x04\n" +
+	"\x13DeleteRangeResponse\"\xe6\x04\n" +
 	"\x12TransactionRequest\x12>\n" +
 	"\x05begin\x18\x01 \x01(\v2&.skerry_go.gateway.v1.BeginTransactionH\x00R\x05begin\x12A\n" +
 	"\bget_many\x18\x02 \x01(\v2$.skerry_go.gateway.v1.GetManyRequestH\x00R\agetMany\x12:\n" +
@@ -4567,8 +4688,10 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\tmutations\x18\b \x03(\v2\x1e.skerry_go.gateway.v1.MutationR\tmutations\x12<\n" +
 	"\bmessages\x18\t \x03(\v2 .skerry_go.gateway.v1.NewMessageR\bmessages\x128\n" +
 	"\aholding\x18\n" +
-	" \x03(\v2\x1e.skerry_go.gateway.v1.HeldLockR\aholdingB\t\n" +
-	"\arequest\"\xed\x01\n" +
+	" \x03(\v2\x1e.skerry_go.gateway.v1.HeldLockR\aholding\x129\n" +
+	"\x06ticket\x18\v \x01(\v2\x1c.skerry_go.gateway.v1.TicketH\x01R\x06ticket\x88\x01\x01B\t\n" +
+	"\arequestB\t\n" +
+	"\a_ticket\"\xed\x01\n" +
 	"\x10BeginTransaction\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1d\n" +
 	"\n" +
@@ -4594,10 +4717,12 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12;\n" +
 	"\aresults\x18\x02 \x03(\v2!.skerry_go.gateway.v1.GetResponseR\aresults\"2\n" +
 	"\x14TransactionCommitted\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"^\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xa4\x01\n" +
 	"\x19ResolveTransactionRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
-	"\x0etransaction_id\x18\x02 \x01(\tR\rtransactionId\"V\n" +
+	"\x0etransaction_id\x18\x02 \x01(\tR\rtransactionId\x129\n" +
+	"\x06ticket\x18\x03 \x01(\v2\x1c.skerry_go.gateway.v1.TicketH\x00R\x06ticket\x88\x01\x01B\t\n" +
+	"\a_ticket\"V\n" +
 	"\x1aResolveTransactionResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"e\n" +
@@ -4757,7 +4882,7 @@ func file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_gateway_v1_gateway_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_skerry_go_gateway_v1_gateway_proto_goTypes = []any{
 	(Consistency)(0),                   // 0: skerry_go.gateway.v1.Consistency
 	(ChangeType)(0),                    // 1: skerry_go.gateway.v1.ChangeType
@@ -4770,58 +4895,59 @@ var file_skerry_go_gateway_v1_gateway_proto_goTypes = []any{
 	(*HeldLock)(nil),                   // 8: skerry_go.gateway.v1.HeldLock
 	(*Mutation)(nil),                   // 9: skerry_go.gateway.v1.Mutation
 	(*WriteRequest)(nil),               // 10: skerry_go.gateway.v1.WriteRequest
-	(*WriteResponse)(nil),              // 11: skerry_go.gateway.v1.WriteResponse
-	(*MutationResult)(nil),             // 12: skerry_go.gateway.v1.MutationResult
-	(*WatchRequest)(nil),               // 13: skerry_go.gateway.v1.WatchRequest
-	(*WatchResponse)(nil),              // 14: skerry_go.gateway.v1.WatchResponse
-	(*Change)(nil),                     // 15: skerry_go.gateway.v1.Change
-	(*ChangesRequest)(nil),             // 16: skerry_go.gateway.v1.ChangesRequest
-	(*ChangesResponse)(nil),            // 17: skerry_go.gateway.v1.ChangesResponse
-	(*LockRequest)(nil),                // 18: skerry_go.gateway.v1.LockRequest
-	(*AcquireLock)(nil),                // 19: skerry_go.gateway.v1.AcquireLock
-	(*LockResponse)(nil),               // 20: skerry_go.gateway.v1.LockResponse
-	(*GetManyRequest)(nil),             // 21: skerry_go.gateway.v1.GetManyRequest
-	(*GetManyResponse)(nil),            // 22: skerry_go.gateway.v1.GetManyResponse
-	(*CountRequest)(nil),               // 23: skerry_go.gateway.v1.CountRequest
-	(*CountResponse)(nil),              // 24: skerry_go.gateway.v1.CountResponse
-	(*DeleteRangeRequest)(nil),         // 25: skerry_go.gateway.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),        // 26: skerry_go.gateway.v1.DeleteRangeResponse
-	(*TransactionRequest)(nil),         // 27: skerry_go.gateway.v1.TransactionRequest
-	(*BeginTransaction)(nil),           // 28: skerry_go.gateway.v1.BeginTransaction
-	(*TransactionResponse)(nil),        // 29: skerry_go.gateway.v1.TransactionResponse
-	(*TransactionAttempt)(nil),         // 30: skerry_go.gateway.v1.TransactionAttempt
-	(*TransactionCommitted)(nil),       // 31: skerry_go.gateway.v1.TransactionCommitted
-	(*ResolveTransactionRequest)(nil),  // 32: skerry_go.gateway.v1.ResolveTransactionRequest
-	(*ResolveTransactionResponse)(nil), // 33: skerry_go.gateway.v1.ResolveTransactionResponse
-	(*NewMessage)(nil),                 // 34: skerry_go.gateway.v1.NewMessage
-	(*EnqueueRequest)(nil),             // 35: skerry_go.gateway.v1.EnqueueRequest
-	(*EnqueueResponse)(nil),            // 36: skerry_go.gateway.v1.EnqueueResponse
-	(*WriteAndEnqueueRequest)(nil),     // 37: skerry_go.gateway.v1.WriteAndEnqueueRequest
-	(*WriteAndEnqueueResponse)(nil),    // 38: skerry_go.gateway.v1.WriteAndEnqueueResponse
-	(*ConsumeRequest)(nil),             // 39: skerry_go.gateway.v1.ConsumeRequest
-	(*StartConsumer)(nil),              // 40: skerry_go.gateway.v1.StartConsumer
-	(*FailDelivery)(nil),               // 41: skerry_go.gateway.v1.FailDelivery
-	(*ConsumeResponse)(nil),            // 42: skerry_go.gateway.v1.ConsumeResponse
-	(*Delivery)(nil),                   // 43: skerry_go.gateway.v1.Delivery
-	(*AcceptedDelivery)(nil),           // 44: skerry_go.gateway.v1.AcceptedDelivery
-	(*Claim)(nil),                      // 45: skerry_go.gateway.v1.Claim
-	(*RenewClaimsRequest)(nil),         // 46: skerry_go.gateway.v1.RenewClaimsRequest
-	(*RenewClaimsResponse)(nil),        // 47: skerry_go.gateway.v1.RenewClaimsResponse
-	(*Settlement)(nil),                 // 48: skerry_go.gateway.v1.Settlement
-	(*SettleClaimsRequest)(nil),        // 49: skerry_go.gateway.v1.SettleClaimsRequest
-	(*SettleClaimsResponse)(nil),       // 50: skerry_go.gateway.v1.SettleClaimsResponse
-	(*CountMessagesRequest)(nil),       // 51: skerry_go.gateway.v1.CountMessagesRequest
-	(*CountMessagesResponse)(nil),      // 52: skerry_go.gateway.v1.CountMessagesResponse
-	(*LeasedEntry)(nil),                // 53: skerry_go.gateway.v1.LeasedEntry
-	(*RenewLeaseRequest)(nil),          // 54: skerry_go.gateway.v1.RenewLeaseRequest
-	(*RenewLeaseResponse)(nil),         // 55: skerry_go.gateway.v1.RenewLeaseResponse
-	(*ReleaseLeaseRequest)(nil),        // 56: skerry_go.gateway.v1.ReleaseLeaseRequest
-	(*ReleaseLeaseResponse)(nil),       // 57: skerry_go.gateway.v1.ReleaseLeaseResponse
-	(*LockHolder)(nil),                 // 58: skerry_go.gateway.v1.LockHolder
-	(*GetLockRequest)(nil),             // 59: skerry_go.gateway.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 60: skerry_go.gateway.v1.GetLockResponse
-	(*WatchLockRequest)(nil),           // 61: skerry_go.gateway.v1.WatchLockRequest
-	(*WatchLockResponse)(nil),          // 62: skerry_go.gateway.v1.WatchLockResponse
+	(*Ticket)(nil),                     // 11: skerry_go.gateway.v1.Ticket
+	(*WriteResponse)(nil),              // 12: skerry_go.gateway.v1.WriteResponse
+	(*MutationResult)(nil),             // 13: skerry_go.gateway.v1.MutationResult
+	(*WatchRequest)(nil),               // 14: skerry_go.gateway.v1.WatchRequest
+	(*WatchResponse)(nil),              // 15: skerry_go.gateway.v1.WatchResponse
+	(*Change)(nil),                     // 16: skerry_go.gateway.v1.Change
+	(*ChangesRequest)(nil),             // 17: skerry_go.gateway.v1.ChangesRequest
+	(*ChangesResponse)(nil),            // 18: skerry_go.gateway.v1.ChangesResponse
+	(*LockRequest)(nil),                // 19: skerry_go.gateway.v1.LockRequest
+	(*AcquireLock)(nil),                // 20: skerry_go.gateway.v1.AcquireLock
+	(*LockResponse)(nil),               // 21: skerry_go.gateway.v1.LockResponse
+	(*GetManyRequest)(nil),             // 22: skerry_go.gateway.v1.GetManyRequest
+	(*GetManyResponse)(nil),            // 23: skerry_go.gateway.v1.GetManyResponse
+	(*CountRequest)(nil),               // 24: skerry_go.gateway.v1.CountRequest
+	(*CountResponse)(nil),              // 25: skerry_go.gateway.v1.CountResponse
+	(*DeleteRangeRequest)(nil),         // 26: skerry_go.gateway.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),        // 27: skerry_go.gateway.v1.DeleteRangeResponse
+	(*TransactionRequest)(nil),         // 28: skerry_go.gateway.v1.TransactionRequest
+	(*BeginTransaction)(nil),           // 29: skerry_go.gateway.v1.BeginTransaction
+	(*TransactionResponse)(nil),        // 30: skerry_go.gateway.v1.TransactionResponse
+	(*TransactionAttempt)(nil),         // 31: skerry_go.gateway.v1.TransactionAttempt
+	(*TransactionCommitted)(nil),       // 32: skerry_go.gateway.v1.TransactionCommitted
+	(*ResolveTransactionRequest)(nil),  // 33: skerry_go.gateway.v1.ResolveTransactionRequest
+	(*ResolveTransactionResponse)(nil), // 34: skerry_go.gateway.v1.ResolveTransactionResponse
+	(*NewMessage)(nil),                 // 35: skerry_go.gateway.v1.NewMessage
+	(*EnqueueRequest)(nil),             // 36: skerry_go.gateway.v1.EnqueueRequest
+	(*EnqueueResponse)(nil),            // 37: skerry_go.gateway.v1.EnqueueResponse
+	(*WriteAndEnqueueRequest)(nil),     // 38: skerry_go.gateway.v1.WriteAndEnqueueRequest
+	(*WriteAndEnqueueResponse)(nil),    // 39: skerry_go.gateway.v1.WriteAndEnqueueResponse
+	(*ConsumeRequest)(nil),             // 40: skerry_go.gateway.v1.ConsumeRequest
+	(*StartConsumer)(nil),              // 41: skerry_go.gateway.v1.StartConsumer
+	(*FailDelivery)(nil),               // 42: skerry_go.gateway.v1.FailDelivery
+	(*ConsumeResponse)(nil),            // 43: skerry_go.gateway.v1.ConsumeResponse
+	(*Delivery)(nil),                   // 44: skerry_go.gateway.v1.Delivery
+	(*AcceptedDelivery)(nil),           // 45: skerry_go.gateway.v1.AcceptedDelivery
+	(*Claim)(nil),                      // 46: skerry_go.gateway.v1.Claim
+	(*RenewClaimsRequest)(nil),         // 47: skerry_go.gateway.v1.RenewClaimsRequest
+	(*RenewClaimsResponse)(nil),        // 48: skerry_go.gateway.v1.RenewClaimsResponse
+	(*Settlement)(nil),                 // 49: skerry_go.gateway.v1.Settlement
+	(*SettleClaimsRequest)(nil),        // 50: skerry_go.gateway.v1.SettleClaimsRequest
+	(*SettleClaimsResponse)(nil),       // 51: skerry_go.gateway.v1.SettleClaimsResponse
+	(*CountMessagesRequest)(nil),       // 52: skerry_go.gateway.v1.CountMessagesRequest
+	(*CountMessagesResponse)(nil),      // 53: skerry_go.gateway.v1.CountMessagesResponse
+	(*LeasedEntry)(nil),                // 54: skerry_go.gateway.v1.LeasedEntry
+	(*RenewLeaseRequest)(nil),          // 55: skerry_go.gateway.v1.RenewLeaseRequest
+	(*RenewLeaseResponse)(nil),         // 56: skerry_go.gateway.v1.RenewLeaseResponse
+	(*ReleaseLeaseRequest)(nil),        // 57: skerry_go.gateway.v1.ReleaseLeaseRequest
+	(*ReleaseLeaseResponse)(nil),       // 58: skerry_go.gateway.v1.ReleaseLeaseResponse
+	(*LockHolder)(nil),                 // 59: skerry_go.gateway.v1.LockHolder
+	(*GetLockRequest)(nil),             // 60: skerry_go.gateway.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 61: skerry_go.gateway.v1.GetLockResponse
+	(*WatchLockRequest)(nil),           // 62: skerry_go.gateway.v1.WatchLockRequest
+	(*WatchLockResponse)(nil),          // 63: skerry_go.gateway.v1.WatchLockResponse
 }
 var file_skerry_go_gateway_v1_gateway_proto_depIdxs = []int32{
 	2,  // 0: skerry_go.gateway.v1.GetResponse.entry:type_name -> skerry_go.gateway.v1.Entry
@@ -4831,54 +4957,57 @@ var file_skerry_go_gateway_v1_gateway_proto_depIdxs = []int32{
 	7,  // 4: skerry_go.gateway.v1.WriteRequest.checks:type_name -> skerry_go.gateway.v1.Check
 	8,  // 5: skerry_go.gateway.v1.WriteRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
 	9,  // 6: skerry_go.gateway.v1.WriteRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
-	12, // 7: skerry_go.gateway.v1.WriteResponse.results:type_name -> skerry_go.gateway.v1.MutationResult
-	3,  // 8: skerry_go.gateway.v1.WatchRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	15, // 9: skerry_go.gateway.v1.WatchResponse.changes:type_name -> skerry_go.gateway.v1.Change
-	1,  // 10: skerry_go.gateway.v1.Change.type:type_name -> skerry_go.gateway.v1.ChangeType
-	2,  // 11: skerry_go.gateway.v1.Change.entry:type_name -> skerry_go.gateway.v1.Entry
-	3,  // 12: skerry_go.gateway.v1.ChangesRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	15, // 13: skerry_go.gateway.v1.ChangesResponse.changes:type_name -> skerry_go.gateway.v1.Change
-	19, // 14: skerry_go.gateway.v1.LockRequest.acquire:type_name -> skerry_go.gateway.v1.AcquireLock
-	0,  // 15: skerry_go.gateway.v1.GetManyRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
-	4,  // 16: skerry_go.gateway.v1.GetManyResponse.results:type_name -> skerry_go.gateway.v1.GetResponse
-	3,  // 17: skerry_go.gateway.v1.CountRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	0,  // 18: skerry_go.gateway.v1.CountRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
-	3,  // 19: skerry_go.gateway.v1.DeleteRangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	28, // 20: skerry_go.gateway.v1.TransactionRequest.begin:type_name -> skerry_go.gateway.v1.BeginTransaction
-	21, // 21: skerry_go.gateway.v1.TransactionRequest.get_many:type_name -> skerry_go.gateway.v1.GetManyRequest
-	5,  // 22: skerry_go.gateway.v1.TransactionRequest.range:type_name -> skerry_go.gateway.v1.RangeRequest
-	23, // 23: skerry_go.gateway.v1.TransactionRequest.count:type_name -> skerry_go.gateway.v1.CountRequest
-	9,  // 24: skerry_go.gateway.v1.TransactionRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
-	34, // 25: skerry_go.gateway.v1.TransactionRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	8,  // 26: skerry_go.gateway.v1.TransactionRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
-	30, // 27: skerry_go.gateway.v1.TransactionResponse.attempt:type_name -> skerry_go.gateway.v1.TransactionAttempt
-	22, // 28: skerry_go.gateway.v1.TransactionResponse.get_many:type_name -> skerry_go.gateway.v1.GetManyResponse
-	6,  // 29: skerry_go.gateway.v1.TransactionResponse.range:type_name -> skerry_go.gateway.v1.RangeResponse
-	24, // 30: skerry_go.gateway.v1.TransactionResponse.count:type_name -> skerry_go.gateway.v1.CountResponse
-	31, // 31: skerry_go.gateway.v1.TransactionResponse.committed:type_name -> skerry_go.gateway.v1.TransactionCommitted
-	4,  // 32: skerry_go.gateway.v1.TransactionAttempt.results:type_name -> skerry_go.gateway.v1.GetResponse
-	34, // 33: skerry_go.gateway.v1.EnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	10, // 34: skerry_go.gateway.v1.WriteAndEnqueueRequest.write:type_name -> skerry_go.gateway.v1.WriteRequest
-	34, // 35: skerry_go.gateway.v1.WriteAndEnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	11, // 36: skerry_go.gateway.v1.WriteAndEnqueueResponse.write:type_name -> skerry_go.gateway.v1.WriteResponse
-	40, // 37: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
-	41, // 38: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
-	43, // 39: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
-	44, // 40: skerry_go.gateway.v1.ConsumeResponse.accepted:type_name -> skerry_go.gateway.v1.AcceptedDelivery
-	45, // 41: skerry_go.gateway.v1.AcceptedDelivery.claim:type_name -> skerry_go.gateway.v1.Claim
-	40, // 42: skerry_go.gateway.v1.RenewClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
-	45, // 43: skerry_go.gateway.v1.RenewClaimsResponse.claims:type_name -> skerry_go.gateway.v1.Claim
-	40, // 44: skerry_go.gateway.v1.SettleClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
-	48, // 45: skerry_go.gateway.v1.SettleClaimsRequest.settlements:type_name -> skerry_go.gateway.v1.Settlement
-	53, // 46: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
-	53, // 47: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
-	58, // 48: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
-	58, // 49: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	11, // 7: skerry_go.gateway.v1.WriteRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
+	13, // 8: skerry_go.gateway.v1.WriteResponse.results:type_name -> skerry_go.gateway.v1.MutationResult
+	3,  // 9: skerry_go.gateway.v1.WatchRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	16, // 10: skerry_go.gateway.v1.WatchResponse.changes:type_name -> skerry_go.gateway.v1.Change
+	1,  // 11: skerry_go.gateway.v1.Change.type:type_name -> skerry_go.gateway.v1.ChangeType
+	2,  // 12: skerry_go.gateway.v1.Change.entry:type_name -> skerry_go.gateway.v1.Entry
+	3,  // 13: skerry_go.gateway.v1.ChangesRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	16, // 14: skerry_go.gateway.v1.ChangesResponse.changes:type_name -> skerry_go.gateway.v1.Change
+	20, // 15: skerry_go.gateway.v1.LockRequest.acquire:type_name -> skerry_go.gateway.v1.AcquireLock
+	0,  // 16: skerry_go.gateway.v1.GetManyRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
+	4,  // 17: skerry_go.gateway.v1.GetManyResponse.results:type_name -> skerry_go.gateway.v1.GetResponse
+	3,  // 18: skerry_go.gateway.v1.CountRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	0,  // 19: skerry_go.gateway.v1.CountRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
+	3,  // 20: skerry_go.gateway.v1.DeleteRangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	29, // 21: skerry_go.gateway.v1.TransactionRequest.begin:type_name -> skerry_go.gateway.v1.BeginTransaction
+	22, // 22: skerry_go.gateway.v1.TransactionRequest.get_many:type_name -> skerry_go.gateway.v1.GetManyRequest
+	5,  // 23: skerry_go.gateway.v1.TransactionRequest.range:type_name -> skerry_go.gateway.v1.RangeRequest
+	24, // 24: skerry_go.gateway.v1.TransactionRequest.count:type_name -> skerry_go.gateway.v1.CountRequest
+	9,  // 25: skerry_go.gateway.v1.TransactionRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
+	35, // 26: skerry_go.gateway.v1.TransactionRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	8,  // 27: skerry_go.gateway.v1.TransactionRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
+	11, // 28: skerry_go.gateway.v1.TransactionRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
+	31, // 29: skerry_go.gateway.v1.TransactionResponse.attempt:type_name -> skerry_go.gateway.v1.TransactionAttempt
+	23, // 30: skerry_go.gateway.v1.TransactionResponse.get_many:type_name -> skerry_go.gateway.v1.GetManyResponse
+	6,  // 31: skerry_go.gateway.v1.TransactionResponse.range:type_name -> skerry_go.gateway.v1.RangeResponse
+	25, // 32: skerry_go.gateway.v1.TransactionResponse.count:type_name -> skerry_go.gateway.v1.CountResponse
+	32, // 33: skerry_go.gateway.v1.TransactionResponse.committed:type_name -> skerry_go.gateway.v1.TransactionCommitted
+	4,  // 34: skerry_go.gateway.v1.TransactionAttempt.results:type_name -> skerry_go.gateway.v1.GetResponse
+	11, // 35: skerry_go.gateway.v1.ResolveTransactionRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
+	35, // 36: skerry_go.gateway.v1.EnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	10, // 37: skerry_go.gateway.v1.WriteAndEnqueueRequest.write:type_name -> skerry_go.gateway.v1.WriteRequest
+	35, // 38: skerry_go.gateway.v1.WriteAndEnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	12, // 39: skerry_go.gateway.v1.WriteAndEnqueueResponse.write:type_name -> skerry_go.gateway.v1.WriteResponse
+	41, // 40: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
+	42, // 41: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
+	44, // 42: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
+	45, // 43: skerry_go.gateway.v1.ConsumeResponse.accepted:type_name -> skerry_go.gateway.v1.AcceptedDelivery
+	46, // 44: skerry_go.gateway.v1.AcceptedDelivery.claim:type_name -> skerry_go.gateway.v1.Claim
+	41, // 45: skerry_go.gateway.v1.RenewClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
+	46, // 46: skerry_go.gateway.v1.RenewClaimsResponse.claims:type_name -> skerry_go.gateway.v1.Claim
+	41, // 47: skerry_go.gateway.v1.SettleClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
+	49, // 48: skerry_go.gateway.v1.SettleClaimsRequest.settlements:type_name -> skerry_go.gateway.v1.Settlement
+	54, // 49: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	54, // 50: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	59, // 51: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	59, // 52: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_gateway_v1_gateway_proto_init() }
@@ -4893,14 +5022,15 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*Mutation_Increment)(nil),
 		(*Mutation_Touch)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[16].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[8].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[17].OneofWrappers = []any{
 		(*LockRequest_Acquire)(nil),
 		(*LockRequest_Confirm)(nil),
 		(*LockRequest_Release)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[19].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[21].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[25].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[20].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[22].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[26].OneofWrappers = []any{
 		(*TransactionRequest_Begin)(nil),
 		(*TransactionRequest_GetMany)(nil),
 		(*TransactionRequest_Range)(nil),
@@ -4909,7 +5039,7 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*TransactionRequest_Commit)(nil),
 		(*TransactionRequest_Rollback)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[27].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[28].OneofWrappers = []any{
 		(*TransactionResponse_Attempt)(nil),
 		(*TransactionResponse_GetMany)(nil),
 		(*TransactionResponse_Range)(nil),
@@ -4918,7 +5048,8 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*TransactionResponse_Committed)(nil),
 		(*TransactionResponse_RolledBack)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[37].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[31].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[38].OneofWrappers = []any{
 		(*ConsumeRequest_Start)(nil),
 		(*ConsumeRequest_Ack)(nil),
 		(*ConsumeRequest_Fail)(nil),
@@ -4926,14 +5057,14 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*ConsumeRequest_Stop)(nil),
 		(*ConsumeRequest_Accept)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[40].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[41].OneofWrappers = []any{
 		(*ConsumeResponse_Started)(nil),
 		(*ConsumeResponse_Delivery)(nil),
 		(*ConsumeResponse_Expired)(nil),
 		(*ConsumeResponse_Warning)(nil),
 		(*ConsumeResponse_Accepted)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[46].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[47].OneofWrappers = []any{
 		(*Settlement_Ack)(nil),
 		(*Settlement_Fail)(nil),
 		(*Settlement_Release)(nil),
@@ -4944,7 +5075,7 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_gateway_v1_gateway_proto_rawDesc), len(file_skerry_go_gateway_v1_gateway_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   61,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -371,6 +371,58 @@ func (x *Fold) GetOperand() []byte {
 	return nil
 }
 
+type Check struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Check) Reset() {
+	*x = Check{}
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Check) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Check) ProtoMessage() {}
+
+func (x *Check) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Check.ProtoReflect.Descriptor instead.
+func (*Check) Descriptor() ([]byte, []int) {
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Check) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Check) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type WriteCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -380,19 +432,21 @@ type WriteCommand struct {
 	IsRecent      *bool                  `protobuf:"varint,15,opt,name=is_recent,json=isRecent,proto3,oneof" json:"is_recent,omitempty"`
 	Mutations     []*Mutation            `protobuf:"bytes,5,rep,name=mutations,proto3" json:"mutations,omitempty"`
 	PartOf        []uint64               `protobuf:"varint,6,rep,packed,name=part_of,json=partOf,proto3" json:"part_of,omitempty"`
+	Checks        []*Check               `protobuf:"bytes,7,rep,name=checks,proto3" json:"checks,omitempty"`
 	Report        bool                   `protobuf:"varint,8,opt,name=report,proto3" json:"report,omitempty"`
 	RangeEnd      []byte                 `protobuf:"bytes,10,opt,name=range_end,json=rangeEnd,proto3,oneof" json:"range_end,omitempty"`
 	After         uint64                 `protobuf:"varint,11,opt,name=after,proto3" json:"after,omitempty"`
 	Reservation   *uint64                `protobuf:"varint,12,opt,name=reservation,proto3,oneof" json:"reservation,omitempty"`
 	ShardVersion  *uint64                `protobuf:"varint,13,opt,name=shard_version,json=shardVersion,proto3,oneof" json:"shard_version,omitempty"`
 	Mirror        []byte                 `protobuf:"bytes,14,opt,name=mirror,proto3,oneof" json:"mirror,omitempty"`
+	Follows       *uint64                `protobuf:"varint,16,opt,name=follows,proto3,oneof" json:"follows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteCommand) Reset() {
 	*x = WriteCommand{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[2]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +458,7 @@ func (x *WriteCommand) String() string {
 func (*WriteCommand) ProtoMessage() {}
 
 func (x *WriteCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[2]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +471,7 @@ func (x *WriteCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteCommand.ProtoReflect.Descriptor instead.
 func (*WriteCommand) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{2}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WriteCommand) GetSessionId() uint64 {
@@ -469,6 +523,13 @@ func (x *WriteCommand) GetPartOf() []uint64 {
 	return nil
 }
 
+func (x *WriteCommand) GetChecks() []*Check {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
 func (x *WriteCommand) GetReport() bool {
 	if x != nil {
 		return x.Report
@@ -511,6 +572,13 @@ func (x *WriteCommand) GetMirror() []byte {
 	return nil
 }
 
+func (x *WriteCommand) GetFollows() uint64 {
+	if x != nil && x.Follows != nil {
+		return *x.Follows
+	}
+	return 0
+}
+
 type Finding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
@@ -522,7 +590,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[3]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +602,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[3]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +615,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{3}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Finding) GetFound() bool {
@@ -584,7 +652,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[4]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +664,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[4]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +677,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{4}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BatchRequest) GetClusterId() uint64 {
@@ -670,7 +738,7 @@ type BatchOp struct {
 
 func (x *BatchOp) Reset() {
 	*x = BatchOp{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[5]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +750,7 @@ func (x *BatchOp) String() string {
 func (*BatchOp) ProtoMessage() {}
 
 func (x *BatchOp) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[5]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +763,7 @@ func (x *BatchOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchOp.ProtoReflect.Descriptor instead.
 func (*BatchOp) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{5}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BatchOp) GetId() uint64 {
@@ -827,7 +895,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[6]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +907,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[6]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +920,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{6}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BatchResponse) GetResults() []*BatchResult {
@@ -885,7 +953,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[7]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +965,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[7]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +978,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{7}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BatchResult) GetId() uint64 {
@@ -1001,13 +1069,14 @@ type WriteResult struct {
 	LockedKeys         [][]byte               `protobuf:"bytes,6,rep,name=locked_keys,json=lockedKeys,proto3" json:"locked_keys,omitempty"`
 	FollowingRevisions []uint64               `protobuf:"varint,7,rep,packed,name=following_revisions,json=followingRevisions,proto3" json:"following_revisions,omitempty"`
 	ResumeKey          []byte                 `protobuf:"bytes,8,opt,name=resume_key,json=resumeKey,proto3,oneof" json:"resume_key,omitempty"`
+	WasUnseen          *bool                  `protobuf:"varint,9,opt,name=was_unseen,json=wasUnseen,proto3,oneof" json:"was_unseen,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *WriteResult) Reset() {
 	*x = WriteResult{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[8]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1088,7 @@ func (x *WriteResult) String() string {
 func (*WriteResult) ProtoMessage() {}
 
 func (x *WriteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[8]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1101,7 @@ func (x *WriteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResult.ProtoReflect.Descriptor instead.
 func (*WriteResult) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{8}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WriteResult) GetApplied() bool {
@@ -1091,6 +1160,13 @@ func (x *WriteResult) GetResumeKey() []byte {
 	return nil
 }
 
+func (x *WriteResult) GetWasUnseen() bool {
+	if x != nil && x.WasUnseen != nil {
+		return *x.WasUnseen
+	}
+	return false
+}
+
 type ValueResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Row           []byte                 `protobuf:"bytes,1,opt,name=row,proto3,oneof" json:"row,omitempty"`
@@ -1100,7 +1176,7 @@ type ValueResult struct {
 
 func (x *ValueResult) Reset() {
 	*x = ValueResult{}
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[9]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1188,7 @@ func (x *ValueResult) String() string {
 func (*ValueResult) ProtoMessage() {}
 
 func (x *ValueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_kv_proto_msgTypes[9]
+	mi := &file_skerry_go_v1_kv_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1201,7 @@ func (x *ValueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValueResult.ProtoReflect.Descriptor instead.
 func (*ValueResult) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{9}
+	return file_skerry_go_v1_kv_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ValueResult) GetRow() []byte {
@@ -1157,7 +1233,10 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x02op\"G\n" +
 	"\x04Fold\x12%\n" +
 	"\x02by\x18\x01 \x01(\x0e2\x15.skerry_go.v1.FoldingR\x02by\x12\x18\n" +
-	"\aoperand\x18\x02 \x01(\fR\aoperand\"\xf8\x03\n" +
+	"\aoperand\x18\x02 \x01(\fR\aoperand\"5\n" +
+	"\x05Check\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xd0\x04\n" +
 	"\fWriteCommand\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1a\n" +
@@ -1167,21 +1246,25 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x05retry\x18\x04 \x01(\bR\x05retry\x12 \n" +
 	"\tis_recent\x18\x0f \x01(\bH\x00R\bisRecent\x88\x01\x01\x124\n" +
 	"\tmutations\x18\x05 \x03(\v2\x16.skerry_go.v1.MutationR\tmutations\x12\x17\n" +
-	"\apart_of\x18\x06 \x03(\x04R\x06partOf\x12\x16\n" +
+	"\apart_of\x18\x06 \x03(\x04R\x06partOf\x12+\n" +
+	"\x06checks\x18\a \x03(\v2\x13.skerry_go.v1.CheckR\x06checks\x12\x16\n" +
 	"\x06report\x18\b \x01(\bR\x06report\x12 \n" +
 	"\trange_end\x18\n" +
 	" \x01(\fH\x01R\brangeEnd\x88\x01\x01\x12\x14\n" +
 	"\x05after\x18\v \x01(\x04R\x05after\x12%\n" +
 	"\vreservation\x18\f \x01(\x04H\x02R\vreservation\x88\x01\x01\x12(\n" +
 	"\rshard_version\x18\r \x01(\x04H\x03R\fshardVersion\x88\x01\x01\x12\x1b\n" +
-	"\x06mirror\x18\x0e \x01(\fH\x04R\x06mirror\x88\x01\x01B\f\n" +
+	"\x06mirror\x18\x0e \x01(\fH\x04R\x06mirror\x88\x01\x01\x12\x1d\n" +
+	"\afollows\x18\x10 \x01(\x04H\x05R\afollows\x88\x01\x01B\f\n" +
 	"\n" +
 	"_is_recentB\f\n" +
 	"\n" +
 	"_range_endB\x0e\n" +
 	"\f_reservationB\x10\n" +
 	"\x0e_shard_versionB\t\n" +
-	"\a_mirror\"t\n" +
+	"\a_mirrorB\n" +
+	"\n" +
+	"\b_follows\"t\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x18\n" +
 	"\acounter\x18\x02 \x01(\fR\acounter\x12'\n" +
@@ -1221,7 +1304,7 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x05write\x18\x03 \x01(\v2\x19.skerry_go.v1.WriteResultH\x00R\x05write\x12-\n" +
 	"\x03get\x18\x04 \x01(\v2\x19.skerry_go.v1.ValueResultH\x00R\x03get\x12\x18\n" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06existsB\b\n" +
-	"\x06result\"\xcb\x02\n" +
+	"\x06result\"\xfe\x02\n" +
 	"\vWriteResult\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1d\n" +
 	"\acurrent\x18\x02 \x01(\fH\x00R\acurrent\x88\x01\x01\x12\x1a\n" +
@@ -1232,10 +1315,13 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"lockedKeys\x12/\n" +
 	"\x13following_revisions\x18\a \x03(\x04R\x12followingRevisions\x12\"\n" +
 	"\n" +
-	"resume_key\x18\b \x01(\fH\x01R\tresumeKey\x88\x01\x01B\n" +
+	"resume_key\x18\b \x01(\fH\x01R\tresumeKey\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"was_unseen\x18\t \x01(\bH\x02R\twasUnseen\x88\x01\x01B\n" +
 	"\n" +
 	"\b_currentB\r\n" +
-	"\v_resume_key\",\n" +
+	"\v_resume_keyB\r\n" +
+	"\v_was_unseen\",\n" +
 	"\vValueResult\x12\x15\n" +
 	"\x03row\x18\x01 \x01(\fH\x00R\x03row\x88\x01\x01B\x06\n" +
 	"\x04_row*y\n" +
@@ -1264,40 +1350,42 @@ func file_skerry_go_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skerry_go_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_skerry_go_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_skerry_go_v1_kv_proto_goTypes = []any{
 	(Consistency)(0),      // 0: skerry_go.v1.Consistency
 	(Folding)(0),          // 1: skerry_go.v1.Folding
 	(*Mutation)(nil),      // 2: skerry_go.v1.Mutation
 	(*Fold)(nil),          // 3: skerry_go.v1.Fold
-	(*WriteCommand)(nil),  // 4: skerry_go.v1.WriteCommand
-	(*Finding)(nil),       // 5: skerry_go.v1.Finding
-	(*BatchRequest)(nil),  // 6: skerry_go.v1.BatchRequest
-	(*BatchOp)(nil),       // 7: skerry_go.v1.BatchOp
-	(*BatchResponse)(nil), // 8: skerry_go.v1.BatchResponse
-	(*BatchResult)(nil),   // 9: skerry_go.v1.BatchResult
-	(*WriteResult)(nil),   // 10: skerry_go.v1.WriteResult
-	(*ValueResult)(nil),   // 11: skerry_go.v1.ValueResult
-	(*Error)(nil),         // 12: skerry_go.v1.Error
+	(*Check)(nil),         // 4: skerry_go.v1.Check
+	(*WriteCommand)(nil),  // 5: skerry_go.v1.WriteCommand
+	(*Finding)(nil),       // 6: skerry_go.v1.Finding
+	(*BatchRequest)(nil),  // 7: skerry_go.v1.BatchRequest
+	(*BatchOp)(nil),       // 8: skerry_go.v1.BatchOp
+	(*BatchResponse)(nil), // 9: skerry_go.v1.BatchResponse
+	(*BatchResult)(nil),   // 10: skerry_go.v1.BatchResult
+	(*WriteResult)(nil),   // 11: skerry_go.v1.WriteResult
+	(*ValueResult)(nil),   // 12: skerry_go.v1.ValueResult
+	(*Error)(nil),         // 13: skerry_go.v1.Error
 }
 var file_skerry_go_v1_kv_proto_depIdxs = []int32{
 	3,  // 0: skerry_go.v1.Mutation.fold:type_name -> skerry_go.v1.Fold
 	3,  // 1: skerry_go.v1.Mutation.fold_keeping_expiry:type_name -> skerry_go.v1.Fold
 	1,  // 2: skerry_go.v1.Fold.by:type_name -> skerry_go.v1.Folding
 	2,  // 3: skerry_go.v1.WriteCommand.mutations:type_name -> skerry_go.v1.Mutation
-	7,  // 4: skerry_go.v1.BatchRequest.ops:type_name -> skerry_go.v1.BatchOp
-	0,  // 5: skerry_go.v1.BatchOp.consistency:type_name -> skerry_go.v1.Consistency
-	4,  // 6: skerry_go.v1.BatchOp.write:type_name -> skerry_go.v1.WriteCommand
-	9,  // 7: skerry_go.v1.BatchResponse.results:type_name -> skerry_go.v1.BatchResult
-	12, // 8: skerry_go.v1.BatchResult.error:type_name -> skerry_go.v1.Error
-	10, // 9: skerry_go.v1.BatchResult.write:type_name -> skerry_go.v1.WriteResult
-	11, // 10: skerry_go.v1.BatchResult.get:type_name -> skerry_go.v1.ValueResult
-	5,  // 11: skerry_go.v1.WriteResult.findings:type_name -> skerry_go.v1.Finding
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	4,  // 4: skerry_go.v1.WriteCommand.checks:type_name -> skerry_go.v1.Check
+	8,  // 5: skerry_go.v1.BatchRequest.ops:type_name -> skerry_go.v1.BatchOp
+	0,  // 6: skerry_go.v1.BatchOp.consistency:type_name -> skerry_go.v1.Consistency
+	5,  // 7: skerry_go.v1.BatchOp.write:type_name -> skerry_go.v1.WriteCommand
+	10, // 8: skerry_go.v1.BatchResponse.results:type_name -> skerry_go.v1.BatchResult
+	13, // 9: skerry_go.v1.BatchResult.error:type_name -> skerry_go.v1.Error
+	11, // 10: skerry_go.v1.BatchResult.write:type_name -> skerry_go.v1.WriteResult
+	12, // 11: skerry_go.v1.BatchResult.get:type_name -> skerry_go.v1.ValueResult
+	6,  // 12: skerry_go.v1.WriteResult.findings:type_name -> skerry_go.v1.Finding
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_v1_kv_proto_init() }
@@ -1315,29 +1403,29 @@ func file_skerry_go_v1_kv_proto_init() {
 		(*Mutation_FoldKeepingExpiry)(nil),
 		(*Mutation_SetKeepingExpiry)(nil),
 	}
-	file_skerry_go_v1_kv_proto_msgTypes[2].OneofWrappers = []any{}
 	file_skerry_go_v1_kv_proto_msgTypes[3].OneofWrappers = []any{}
 	file_skerry_go_v1_kv_proto_msgTypes[4].OneofWrappers = []any{}
-	file_skerry_go_v1_kv_proto_msgTypes[5].OneofWrappers = []any{
+	file_skerry_go_v1_kv_proto_msgTypes[5].OneofWrappers = []any{}
+	file_skerry_go_v1_kv_proto_msgTypes[6].OneofWrappers = []any{
 		(*BatchOp_Write)(nil),
 		(*BatchOp_Get)(nil),
 		(*BatchOp_Exists)(nil),
 	}
-	file_skerry_go_v1_kv_proto_msgTypes[7].OneofWrappers = []any{
+	file_skerry_go_v1_kv_proto_msgTypes[8].OneofWrappers = []any{
 		(*BatchResult_Error)(nil),
 		(*BatchResult_Write)(nil),
 		(*BatchResult_Get)(nil),
 		(*BatchResult_Exists)(nil),
 	}
-	file_skerry_go_v1_kv_proto_msgTypes[8].OneofWrappers = []any{}
 	file_skerry_go_v1_kv_proto_msgTypes[9].OneofWrappers = []any{}
+	file_skerry_go_v1_kv_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_v1_kv_proto_rawDesc), len(file_skerry_go_v1_kv_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

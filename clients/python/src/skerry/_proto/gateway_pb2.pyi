@@ -495,12 +495,14 @@ class RenewLeaseResponse(_message.Message):
     def __init__(self, valid_for_ms: _Optional[int] = ..., dropped: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ResolveTransactionRequest(_message.Message):
-    __slots__ = ("keyspace", "transaction_id")
+    __slots__ = ("keyspace", "transaction_id", "ticket")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_ID_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     transaction_id: str
-    def __init__(self, keyspace: _Optional[str] = ..., transaction_id: _Optional[str] = ...) -> None: ...
+    ticket: Ticket
+    def __init__(self, keyspace: _Optional[str] = ..., transaction_id: _Optional[str] = ..., ticket: _Optional[_Union[Ticket, _Mapping]] = ...) -> None: ...
 
 class ResolveTransactionResponse(_message.Message):
     __slots__ = ("committed", "revision")
@@ -560,6 +562,20 @@ class StartConsumer(_message.Message):
     will_accept: bool
     def __init__(self, keyspace: _Optional[str] = ..., queue: _Optional[bytes] = ..., concurrency: _Optional[int] = ..., visibility_timeout_ms: _Optional[int] = ..., no_renew: _Optional[bool] = ..., max_attempts: _Optional[int] = ..., backoff_ms: _Optional[_Iterable[int]] = ..., dead_letter_queue: _Optional[bytes] = ..., discard_dead_letters: _Optional[bool] = ..., heartbeat_ms: _Optional[int] = ..., will_accept: _Optional[bool] = ...) -> None: ...
 
+class Ticket(_message.Message):
+    __slots__ = ("session_id", "sequence", "acked_below", "key", "issued_at_ms")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    ISSUED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    session_id: int
+    sequence: int
+    acked_below: int
+    key: bytes
+    issued_at_ms: int
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., key: _Optional[bytes] = ..., issued_at_ms: _Optional[int] = ...) -> None: ...
+
 class TransactionAttempt(_message.Message):
     __slots__ = ("number", "results")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
@@ -575,7 +591,7 @@ class TransactionCommitted(_message.Message):
     def __init__(self, revision: _Optional[int] = ...) -> None: ...
 
 class TransactionRequest(_message.Message):
-    __slots__ = ("begin", "get_many", "range", "count", "flush", "commit", "rollback", "mutations", "messages", "holding")
+    __slots__ = ("begin", "get_many", "range", "count", "flush", "commit", "rollback", "mutations", "messages", "holding", "ticket")
     BEGIN_FIELD_NUMBER: _ClassVar[int]
     GET_MANY_FIELD_NUMBER: _ClassVar[int]
     RANGE_FIELD_NUMBER: _ClassVar[int]
@@ -586,6 +602,7 @@ class TransactionRequest(_message.Message):
     MUTATIONS_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     HOLDING_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
     begin: BeginTransaction
     get_many: GetManyRequest
     range: RangeRequest
@@ -596,7 +613,8 @@ class TransactionRequest(_message.Message):
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
     messages: _containers.RepeatedCompositeFieldContainer[NewMessage]
     holding: _containers.RepeatedCompositeFieldContainer[HeldLock]
-    def __init__(self, begin: _Optional[_Union[BeginTransaction, _Mapping]] = ..., get_many: _Optional[_Union[GetManyRequest, _Mapping]] = ..., range: _Optional[_Union[RangeRequest, _Mapping]] = ..., count: _Optional[_Union[CountRequest, _Mapping]] = ..., flush: _Optional[bool] = ..., commit: _Optional[bool] = ..., rollback: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., messages: _Optional[_Iterable[_Union[NewMessage, _Mapping]]] = ..., holding: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ...) -> None: ...
+    ticket: Ticket
+    def __init__(self, begin: _Optional[_Union[BeginTransaction, _Mapping]] = ..., get_many: _Optional[_Union[GetManyRequest, _Mapping]] = ..., range: _Optional[_Union[RangeRequest, _Mapping]] = ..., count: _Optional[_Union[CountRequest, _Mapping]] = ..., flush: _Optional[bool] = ..., commit: _Optional[bool] = ..., rollback: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., messages: _Optional[_Iterable[_Union[NewMessage, _Mapping]]] = ..., holding: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., ticket: _Optional[_Union[Ticket, _Mapping]] = ...) -> None: ...
 
 class TransactionResponse(_message.Message):
     __slots__ = ("attempt", "get_many", "range", "count", "flush", "committed", "rolled_back", "heartbeat")
@@ -675,20 +693,24 @@ class WriteAndEnqueueResponse(_message.Message):
     def __init__(self, write: _Optional[_Union[WriteResponse, _Mapping]] = ...) -> None: ...
 
 class WriteRequest(_message.Message):
-    __slots__ = ("keyspace", "checks", "holding", "mutations", "idempotency_key", "reserved_keys")
+    __slots__ = ("keyspace", "checks", "holding", "mutations", "idempotency_key", "reserved_keys", "ticket", "is_transaction")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
     HOLDING_FIELD_NUMBER: _ClassVar[int]
     MUTATIONS_FIELD_NUMBER: _ClassVar[int]
     IDEMPOTENCY_KEY_FIELD_NUMBER: _ClassVar[int]
     RESERVED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
+    IS_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     checks: _containers.RepeatedCompositeFieldContainer[Check]
     holding: _containers.RepeatedCompositeFieldContainer[HeldLock]
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
     idempotency_key: str
     reserved_keys: bool
-    def __init__(self, keyspace: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., holding: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., idempotency_key: _Optional[str] = ..., reserved_keys: _Optional[bool] = ...) -> None: ...
+    ticket: Ticket
+    is_transaction: bool
+    def __init__(self, keyspace: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., holding: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., idempotency_key: _Optional[str] = ..., reserved_keys: _Optional[bool] = ..., ticket: _Optional[_Union[Ticket, _Mapping]] = ..., is_transaction: _Optional[bool] = ...) -> None: ...
 
 class WriteResponse(_message.Message):
     __slots__ = ("applied", "revision", "failed_checks", "lost_locks", "results")

@@ -264,7 +264,7 @@ class ClusterVersion(_message.Message):
     def __init__(self, active: _Optional[int] = ..., required: _Optional[int] = ...) -> None: ...
 
 class CommitStep(_message.Message):
-    __slots__ = ("id", "primary_key", "earliest", "latest", "keys", "lifetime_ms", "span")
+    __slots__ = ("id", "primary_key", "earliest", "latest", "keys", "lifetime_ms", "span", "prepared")
     ID_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_KEY_FIELD_NUMBER: _ClassVar[int]
     EARLIEST_FIELD_NUMBER: _ClassVar[int]
@@ -272,6 +272,7 @@ class CommitStep(_message.Message):
     KEYS_FIELD_NUMBER: _ClassVar[int]
     LIFETIME_MS_FIELD_NUMBER: _ClassVar[int]
     SPAN_FIELD_NUMBER: _ClassVar[int]
+    PREPARED_FIELD_NUMBER: _ClassVar[int]
     id: TransactionId
     primary_key: bytes
     earliest: int
@@ -279,7 +280,8 @@ class CommitStep(_message.Message):
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     lifetime_ms: int
     span: EncodedRange
-    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., earliest: _Optional[int] = ..., latest: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., lifetime_ms: _Optional[int] = ..., span: _Optional[_Union[EncodedRange, _Mapping]] = ...) -> None: ...
+    prepared: PreparedFindings
+    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., earliest: _Optional[int] = ..., latest: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., lifetime_ms: _Optional[int] = ..., span: _Optional[_Union[EncodedRange, _Mapping]] = ..., prepared: _Optional[_Union[PreparedFindings, _Mapping]] = ...) -> None: ...
 
 class CopyOp(_message.Message):
     __slots__ = ("start_key", "end_key", "view", "sha256")
@@ -901,6 +903,14 @@ class PrepareStep(_message.Message):
     lifetime_ms: int
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., clock: _Optional[int] = ..., lifetime_ms: _Optional[int] = ...) -> None: ...
 
+class PreparedFindings(_message.Message):
+    __slots__ = ("findings", "indexes")
+    FINDINGS_FIELD_NUMBER: _ClassVar[int]
+    INDEXES_FIELD_NUMBER: _ClassVar[int]
+    findings: _containers.RepeatedCompositeFieldContainer[Finding]
+    indexes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., indexes: _Optional[_Iterable[int]] = ...) -> None: ...
+
 class ReadChanges(_message.Message):
     __slots__ = ("after", "position", "up_to", "wait_ms", "page_bytes", "timelines")
     AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -1336,7 +1346,7 @@ class WatchResult(_message.Message):
     def __init__(self, changes: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., since_revision: _Optional[int] = ...) -> None: ...
 
 class WriteCommand(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror")
+    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
@@ -1352,6 +1362,7 @@ class WriteCommand(_message.Message):
     RESERVATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_VERSION_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
+    FOLLOWS_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
@@ -1367,10 +1378,11 @@ class WriteCommand(_message.Message):
     reservation: int
     shard_version: int
     mirror: bytes
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ...) -> None: ...
+    follows: int
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ...) -> None: ...
 
 class WriteResult(_message.Message):
-    __slots__ = ("applied", "current", "revision", "failed_checks", "findings", "locked_keys", "following_revisions", "resume_key")
+    __slots__ = ("applied", "current", "revision", "failed_checks", "findings", "locked_keys", "following_revisions", "resume_key", "was_unseen")
     APPLIED_FIELD_NUMBER: _ClassVar[int]
     CURRENT_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -1379,6 +1391,7 @@ class WriteResult(_message.Message):
     LOCKED_KEYS_FIELD_NUMBER: _ClassVar[int]
     FOLLOWING_REVISIONS_FIELD_NUMBER: _ClassVar[int]
     RESUME_KEY_FIELD_NUMBER: _ClassVar[int]
+    WAS_UNSEEN_FIELD_NUMBER: _ClassVar[int]
     applied: bool
     current: bytes
     revision: int
@@ -1387,4 +1400,5 @@ class WriteResult(_message.Message):
     locked_keys: _containers.RepeatedScalarFieldContainer[bytes]
     following_revisions: _containers.RepeatedScalarFieldContainer[int]
     resume_key: bytes
-    def __init__(self, applied: _Optional[bool] = ..., current: _Optional[bytes] = ..., revision: _Optional[int] = ..., failed_checks: _Optional[_Iterable[int]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., locked_keys: _Optional[_Iterable[bytes]] = ..., following_revisions: _Optional[_Iterable[int]] = ..., resume_key: _Optional[bytes] = ...) -> None: ...
+    was_unseen: bool
+    def __init__(self, applied: _Optional[bool] = ..., current: _Optional[bytes] = ..., revision: _Optional[int] = ..., failed_checks: _Optional[_Iterable[int]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., locked_keys: _Optional[_Iterable[bytes]] = ..., following_revisions: _Optional[_Iterable[int]] = ..., resume_key: _Optional[bytes] = ..., was_unseen: _Optional[bool] = ...) -> None: ...

@@ -231,6 +231,33 @@ export interface WriteRequest {
    */
   idempotencyKey: string;
   reservedKeys: boolean;
+  /**
+   * Replaces idempotency_key for a write of at most 4,096 mutations and checks, and 16 MiB. If the write is not
+   * applied although no check has failed, an earlier attempt had failed, and the ticket is used up.
+   */
+  ticket?: Ticket | undefined;
+  /**
+   * With a ticket: the write commits a transaction whose reads are the checks. A put may then keep its expiry,
+   * the response has no results, and the store does not hold the keys for a retry.
+   */
+  isTransaction?: boolean | undefined;
+}
+
+/**
+ * Identifies one commit by a session of the caller, so that it is applied at most once and stores no entry. It is
+ * meant for client libraries (docs/internals/protocol.md), and needs cluster version 11.
+ */
+export interface Ticket {
+  /** A session from placement that the caller uses only for tickets. */
+  sessionId: number;
+  /** It increases with each ticket, from 1. */
+  sequence: number;
+  /** The lowest sequence whose outcome the caller may still request. */
+  ackedBelow: number;
+  /** A key that the commit writes. Its shard decides and remembers the outcome. */
+  key: Uint8Array;
+  /** When the ticket was created, in milliseconds since the Unix epoch. */
+  issuedAtMs: number;
 }
 
 /** WriteResponse is the outcome of an atomic write. */
@@ -491,6 +518,8 @@ export interface TransactionRequest {
   messages: NewMessage[];
   /** The transaction commits only if these locks are still held. */
   holding: HeldLock[];
+  /** For a commit that writes: it takes the place of transaction_id. Each attempt needs a new one. */
+  ticket?: Ticket | undefined;
 }
 
 /** BeginTransaction is the first request of a transaction. */
@@ -554,6 +583,8 @@ export interface TransactionCommitted {
 export interface ResolveTransactionRequest {
   keyspace: string;
   transactionId: string;
+  /** The ticket of the commit, if it had one. transaction_id is then ignored. */
+  ticket?: Ticket | undefined;
 }
 
 /** ResolveTransactionResponse is final: a transaction that has not committed can no longer commit. */
@@ -2294,7 +2325,16 @@ export const Mutation: MessageFns<Mutation> = {
 };
 
 function createBaseWriteRequest(): WriteRequest {
-  return { keyspace: '', checks: [], holding: [], mutations: [], idempotencyKey: '', reservedKeys: false };
+  return {
+    keyspace: '',
+    checks: [],
+    holding: [],
+    mutations: [],
+    idempotencyKey: '',
+    reservedKeys: false,
+    ticket: undefined,
+    isTransaction: undefined,
+  };
 }
 
 export const WriteRequest: MessageFns<WriteRequest> = {
@@ -2316,6 +2356,12 @@ export const WriteRequest: MessageFns<WriteRequest> = {
     }
     if (message.reservedKeys !== false) {
       writer.uint32(48).bool(message.reservedKeys);
+    }
+    if (message.ticket !== undefined) {
+      Ticket.encode(message.ticket, writer.uint32(58).fork()).join();
+    }
+    if (message.isTransaction !== undefined) {
+      writer.uint32(64).bool(message.isTransaction);
     }
     return writer;
   },
@@ -2381,6 +2427,22 @@ export const WriteRequest: MessageFns<WriteRequest> = {
             message.reservedKeys = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.ticket = Ticket.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.isTransaction = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2404,6 +2466,112 @@ export const WriteRequest: MessageFns<WriteRequest> = {
     message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
     message.idempotencyKey = object.idempotencyKey ?? '';
     message.reservedKeys = object.reservedKeys ?? false;
+    message.ticket =
+      object.ticket !== undefined && object.ticket !== null ? Ticket.fromPartial(object.ticket) : undefined;
+    message.isTransaction = object.isTransaction ?? undefined;
+    return message;
+  },
+};
+
+function createBaseTicket(): Ticket {
+  return { sessionId: 0, sequence: 0, ackedBelow: 0, key: new Uint8Array(0), issuedAtMs: 0 };
+}
+
+export const Ticket: MessageFns<Ticket> = {
+  encode(message: Ticket, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sessionId !== 0) {
+      writer.uint32(8).uint64(message.sessionId);
+    }
+    if (message.sequence !== 0) {
+      writer.uint32(16).uint64(message.sequence);
+    }
+    if (message.ackedBelow !== 0) {
+      writer.uint32(24).uint64(message.ackedBelow);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(34).bytes(message.key);
+    }
+    if (message.issuedAtMs !== 0) {
+      writer.uint32(40).uint64(message.issuedAtMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Ticket {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTicket();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sessionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ackedBelow = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.issuedAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Ticket>): Ticket {
+    return Ticket.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Ticket>): Ticket {
+    const message = createBaseTicket();
+    message.sessionId = object.sessionId ?? 0;
+    message.sequence = object.sequence ?? 0;
+    message.ackedBelow = object.ackedBelow ?? 0;
+    message.key = object.key ?? new Uint8Array(0);
+    message.issuedAtMs = object.issuedAtMs ?? 0;
     return message;
   },
 };
@@ -3917,7 +4085,7 @@ export const DeleteRangeResponse: MessageFns<DeleteRangeResponse> = {
 };
 
 function createBaseTransactionRequest(): TransactionRequest {
-  return { request: undefined, mutations: [], messages: [], holding: [] };
+  return { request: undefined, mutations: [], messages: [], holding: [], ticket: undefined };
 }
 
 export const TransactionRequest: MessageFns<TransactionRequest> = {
@@ -3953,6 +4121,9 @@ export const TransactionRequest: MessageFns<TransactionRequest> = {
     }
     for (const v of message.holding) {
       HeldLock.encode(v!, writer.uint32(82).fork()).join();
+    }
+    if (message.ticket !== undefined) {
+      Ticket.encode(message.ticket, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -4050,6 +4221,14 @@ export const TransactionRequest: MessageFns<TransactionRequest> = {
             message.holding.push(HeldLock.decode(reader, reader.uint32()));
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.ticket = Ticket.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4114,6 +4293,8 @@ export const TransactionRequest: MessageFns<TransactionRequest> = {
     message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
     message.messages = object.messages?.map((e) => NewMessage.fromPartial(e)) || [];
     message.holding = object.holding?.map((e) => HeldLock.fromPartial(e)) || [];
+    message.ticket =
+      object.ticket !== undefined && object.ticket !== null ? Ticket.fromPartial(object.ticket) : undefined;
     return message;
   },
 };
@@ -4554,7 +4735,7 @@ export const TransactionCommitted: MessageFns<TransactionCommitted> = {
 };
 
 function createBaseResolveTransactionRequest(): ResolveTransactionRequest {
-  return { keyspace: '', transactionId: '' };
+  return { keyspace: '', transactionId: '', ticket: undefined };
 }
 
 export const ResolveTransactionRequest: MessageFns<ResolveTransactionRequest> = {
@@ -4564,6 +4745,9 @@ export const ResolveTransactionRequest: MessageFns<ResolveTransactionRequest> = 
     }
     if (message.transactionId !== '') {
       writer.uint32(18).string(message.transactionId);
+    }
+    if (message.ticket !== undefined) {
+      Ticket.encode(message.ticket, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -4597,6 +4781,14 @@ export const ResolveTransactionRequest: MessageFns<ResolveTransactionRequest> = 
             message.transactionId = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ticket = Ticket.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4616,6 +4808,8 @@ export const ResolveTransactionRequest: MessageFns<ResolveTransactionRequest> = 
     const message = createBaseResolveTransactionRequest();
     message.keyspace = object.keyspace ?? '';
     message.transactionId = object.transactionId ?? '';
+    message.ticket =
+      object.ticket !== undefined && object.ticket !== null ? Ticket.fromPartial(object.ticket) : undefined;
     return message;
   },
 };
