@@ -103,7 +103,7 @@ func (a *Atomic) encodeKey(key Key) []byte {
 
 // Commit sends the write. A failed check is not an error, so the caller must test [AtomicResult.Applied]. Each
 // call of Commit is a new write, which its own retries apply at most once.
-func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
+func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 	if a.err != nil {
 		return AtomicResult{}, a.err
 	}
@@ -112,11 +112,10 @@ func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 	ctx, cancelRetries := context.WithTimeout(ctx, atomicRetryMax)
 	defer cancelRetries()
 	request := &gatewaypb.WriteRequest{
-		Keyspace:       a.client.config.Keyspace,
-		Checks:         a.checks,
-		Holding:        a.holding,
-		Mutations:      a.mutations,
-		IdempotencyKey: rand.Text(),
+		Keyspace:  a.client.config.Keyspace,
+		Checks:    a.checks,
+		Holding:   a.holding,
+		Mutations: a.mutations,
 	}
 	withMessages := &gatewaypb.WriteAndEnqueueRequest{Write: request, Messages: a.messages}
 	if size := proto.Size(withMessages); size > messageBytesMax {
@@ -131,13 +130,14 @@ func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 	if err != nil {
 		return AtomicResult{}, err
 	}
-	response, e, mayBeApplied := a.send(ctx, withMessages)
-	defer func() { finish(Revision(response.Revision), err) }()
-	if mayBeApplied {
-		return AtomicResult{}, afterUncertainAttempt(e)
-	} else if e != nil {
-		return AtomicResult{}, e
+	response, err := a.client.sendCommit(ctx, planCommit(request, a.messages))
+	if response == nil && err == nil {
+		response, err = a.sendWithRecord(ctx, withMessages)
 	}
+	if finish(Revision(response.GetRevision()), err); err != nil {
+		return AtomicResult{}, err
+	}
+	a.client.contended.recordFailures(a.checks, response.FailedChecks)
 	result := AtomicResult{Applied: response.Applied, Revision: Revision(response.Revision)}
 	result.FailedChecks, result.LostLocks = toInts(response.FailedChecks), toInts(response.LostLocks)
 	for _, one := range response.Results {
@@ -146,16 +146,24 @@ func (a *Atomic) Commit(ctx context.Context) (_ AtomicResult, err error) {
 	return result, nil
 }
 
-// send uses the older call if it can, because every store has that.
-func (a *Atomic) send(ctx context.Context, request *gatewaypb.WriteAndEnqueueRequest) (_ *gatewaypb.WriteResponse, e *Error, mayBeApplied bool) {
+// sendWithRecord uses the older call if it can, because every store has that.
+func (a *Atomic) sendWithRecord(ctx context.Context, request *gatewaypb.WriteAndEnqueueRequest) (*gatewaypb.WriteResponse, error) {
+	request.Write.IdempotencyKey = rand.Text()
 	var response gatewaypb.WriteAndEnqueueResponse
+	var e *Error
+	var mayBeApplied bool
 	if len(request.Messages) == 0 {
 		response.Write = new(gatewaypb.WriteResponse)
 		e, mayBeApplied = a.client.callGateway(ctx, "Write", request.Write, response.Write)
 	} else {
 		e, mayBeApplied = a.client.callGateway(ctx, "WriteAndEnqueue", request, &response)
 	}
-	return cmp.Or(response.Write, new(gatewaypb.WriteResponse)), e, mayBeApplied
+	if mayBeApplied {
+		return nil, afterUncertainAttempt(e)
+	} else if e != nil {
+		return nil, e
+	}
+	return cmp.Or(response.Write, new(gatewaypb.WriteResponse)), nil
 }
 
 func toInts(indexes []uint32) (ints []int) {

@@ -24,6 +24,8 @@ const (
 	writeSessionID, writeSequence, writeAckedBelow, writeRetry    = 1, 2, 3, 4
 	writeMutations, writeReport, writeShardVersion, writeIsRecent = 5, 8, 13, 15
 
+	writeChecks, checkKey, checkRevision = 7, 1, 2
+
 	responseResults                               = 1
 	resultID, resultError, resultWrite, resultGet = 1, 2, 3, 4
 	valueRow                                      = 1
@@ -89,7 +91,8 @@ func appendOp(b []byte, op *operation, now time.Time) []byte {
 	return append(append(append(b, header...), command...), body...)
 }
 
-// appendCommandHeader appends a WriteCommand up to the content of its only mutation.
+// appendCommandHeader appends a WriteCommand up to the content of its only mutation, or up to the
+// mutations and checks of an atomic write.
 func appendCommandHeader(b []byte, op *operation, now time.Time) []byte {
 	b = appendUint(b, writeSessionID, op.sessionID)
 	b = appendUint(b, writeSequence, op.ticket.sequence)
@@ -98,7 +101,19 @@ func appendCommandHeader(b []byte, op *operation, now time.Time) []byte {
 	b = appendUint(b, writeIsRecent, protowire.EncodeBool(op.mayBeApplied && op.ticket.isRecent(now)))
 	b = appendUint(b, writeReport, protowire.EncodeBool(op.wantsReport))
 	b = appendUint(b, writeShardVersion, op.route.version)
+	if op.atomicKeys != nil {
+		return b
+	}
 	return appendLength(b, writeMutations, len(op.mutation))
+}
+
+// fenceRevision is one that no entry has.
+const fenceRevision = 1<<53 - 2
+
+// encodeFence returns the content of an atomic write that always fails.
+func encodeFence(key []byte) []byte {
+	check := appendUint(append(appendLength(nil, checkKey, len(key)), key...), checkRevision, fenceRevision)
+	return append(appendLength(nil, writeChecks, len(check)), check...)
 }
 
 // field is one field of a message. Only one of value and content is set.
@@ -166,7 +181,7 @@ func decodeResult(op *operation, result field) *failure {
 			return classify(reply)
 		}
 	case result.number == resultWrite && op.mutation != nil:
-		if err = proto.Unmarshal(result.content, &op.written); err == nil && !op.written.Applied {
+		if err = proto.Unmarshal(result.content, &op.written); err == nil && !op.written.Applied && op.atomicKeys == nil {
 			err = errMalformed
 		}
 	case result.number == resultGet && op.mutation == nil:

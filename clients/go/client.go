@@ -1,8 +1,8 @@
 // Package skerry is the Go client of Skerry, a sharded and replicated key-value store.
 //
-// [Client.Get], [Client.Put], [Client.Delete] and [Client.Increment] go directly to the leader of the key's
-// shard, and concurrent calls share messages on one stream for each store. All other calls, such as lists,
-// transactions, watches, queues and locks, use the Gateway service of any store, and fail over to another one.
+// Gets, and writes whose keys are in one shard, go directly to the leader of that shard, and concurrent calls
+// share messages on one stream for each store. All other calls, such as lists, commits across shards, watches,
+// consumers and locks, use the Gateway service of any store, and fail over to another one.
 // All calls retry until their deadline, and no retry applies a write twice.
 //
 // Reads are linearizable, and a write returns once a majority of the replicas has synced it. Keys and values
@@ -43,7 +43,7 @@ type Config struct {
 	// Timeout applies to a call whose context has no deadline, and includes all retries. The default is 10
 	// seconds. It does not limit a watch, the change feed, a consumer or the wait for a lock.
 	Timeout time.Duration
-	// MaxPendingCalls limits the concurrent calls of Get, Put, Delete and Increment. Further ones fail with
+	// MaxPendingCalls limits the concurrent gets and writes that go directly to a leader. Further ones fail with
 	// [ErrClientOverloaded]. The default is 250,000.
 	MaxPendingCalls int
 	// MaxCachedRoutes bounds the route cache. Above it, the least recently used routes are evicted. The default is
@@ -76,6 +76,8 @@ type Client struct {
 	sessionRequest chan struct{}
 	pendingCalls   atomic.Int64
 	updates        keyCounts
+	contended      contendedKeys
+	tickets        ticketSession
 	// locks has a *Lock as a key for each lock that is held.
 	locks sync.Map
 	// leases has a *Lease as a key for each lease that is open.

@@ -38,7 +38,7 @@ func TestStoreOfAnotherClusterGetsNoCall(t *testing.T) {
 	cluster, lines := startFakeCluster(t), make(logLines, 16)
 	cluster.foreignStore.Store(2)
 	client := cluster.connect(Config{Logger: slog.New(slog.NewTextHandler(lines, nil))})
-	result := startCommit(t.Context(), client.Atomic().Delete("a"))
+	result := startCommit(t.Context(), client.Atomic().Delete("z").Delete("a"))
 	for range cluster.stores {
 		call := receive(t, cluster.calls)
 		expect(t, call.storeID != 2, true)
@@ -116,7 +116,7 @@ func TestOverloadIsRetriedAndExcessiveSizeIsNot(t *testing.T) {
 		status.Error(codes.ResourceExhausted, "Received message larger than max (2 vs 1)"),
 		status.Error(codes.Internal, "Error deserializing request"),
 	} {
-		result := startCommit(t.Context(), client.Atomic().Delete("a"))
+		result := startCommit(t.Context(), client.Atomic().Delete("z").Delete("a"))
 		receive(t, cluster.calls).end <- status.Error(codes.ResourceExhausted, "too many large requests: try again")
 		receive(t, cluster.calls).end <- tooLarge
 		e := expectError(t, <-result, ErrInvalidArgument)
@@ -172,7 +172,7 @@ func TestSlowUploadKeepsItsConnectionAndItsDialOptions(t *testing.T) {
 		return buffered, nil
 	}
 	client := cluster.connect(Config{Dialer: dial, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(count)}})
-	result := startCommit(t.Context(), client.Atomic().Put("a", make([]byte, 900<<10)))
+	result := startCommit(t.Context(), client.Atomic().Delete("z").Put("a", make([]byte, 900<<10)))
 	call := cluster.nextCall(&gatewaypb.WriteRequest{})
 	check(t, call.SendMsg(&gatewaypb.WriteResponse{Applied: true}))
 	call.end <- nil

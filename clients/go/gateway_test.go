@@ -107,7 +107,7 @@ func TestFeedResumesAfterItsLastWholeBatch(t *testing.T) {
 
 func TestAtomicWriteIsRetriedElsewhereWithItsIdempotencyKey(t *testing.T) {
 	cluster := startFakeCluster(t)
-	write := cluster.connect(Config{}).Atomic().Increment("a", 1)
+	write := cluster.connect(Config{}).Atomic().Delete("z").Increment("a", 1)
 	commit := func() error { _, err := write.Commit(t.Context()); return err }
 	var first, second, third gatewaypb.WriteRequest
 	result := start(commit)
@@ -127,7 +127,7 @@ func TestAtomicWriteIsRetriedElsewhereWithItsIdempotencyKey(t *testing.T) {
 func TestStoresWithoutTheGatewayServiceAskForAnUpgrade(t *testing.T) {
 	cluster := startFakeCluster(t)
 	client := cluster.connect(Config{})
-	result := start(func() error { _, err := client.Atomic().Delete("a").Commit(t.Context()); return err })
+	result := start(func() error { _, err := client.Atomic().Delete("z").Delete("a").Commit(t.Context()); return err })
 	for range cluster.stores {
 		receive(t, cluster.calls).end <- status.Error(codes.Unimplemented, "")
 	}
@@ -137,7 +137,7 @@ func TestStoresWithoutTheGatewayServiceAskForAnUpgrade(t *testing.T) {
 func TestACallWaitsForTheOnlyUpgradedStore(t *testing.T) {
 	cluster := startFakeCluster(t)
 	client := cluster.connect(Config{})
-	result := start(func() error { _, err := client.Atomic().Delete("a").Commit(t.Context()); return err })
+	result := start(func() error { _, err := client.Atomic().Delete("z").Delete("a").Commit(t.Context()); return err })
 	for range 2 {
 		receive(t, cluster.calls).end <- gatewayStatus(ErrServerBusy, map[string]string{"retryable": "true"})
 		for range len(cluster.stores) - 1 {

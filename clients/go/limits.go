@@ -24,6 +24,12 @@ const (
 	// requestKeysMax bounds one request of a multi-get, and requestWritesMax one request of a transaction.
 	requestKeysMax   = 10_000
 	requestWritesMax = 1000
+	// commitBytesMax bounds the keys and values of a write that is one command.
+	commitBytesMax = 2 * valueBytesMax
+	// The value and the delay of a message, and the TTL of the row that wakes its consumers.
+	queuedBytesMax    = 1 << 20
+	queueDelayMax     = 10 * 365 * 24 * time.Hour
+	notificationTTLMs = 60_000
 	// transactionTimeoutMax ends a transaction long before the record of its outcome expires.
 	transactionTimeoutMax = 30 * time.Minute
 	// failureTextMax is the number of characters of a handler's error that are stored with its message.
@@ -126,6 +132,15 @@ const (
 	gatewayAttemptMax = time.Hour
 	// atomicRetryMax ends the retries of an atomic write well before its idempotency key expires.
 	atomicRetryMax = 30 * time.Minute
+	// localReadsMax bounds the keys that a transaction reads without a gateway, each in a request of its own.
+	localReadsMax = 64
+	// A key counts as contended for longer than a gateway remembers the loss of a writer.
+	contendedFor     = 2 * time.Second
+	contendedKeysMax = 4096
+	// Without a session for tickets, a commit uses a record after ticketWaitMax. Placement is asked again after
+	// ticketRequestInterval, because the cluster may have been upgraded.
+	ticketWaitMax         = time.Second
+	ticketRequestInterval = 30 * time.Second
 	// inspectedDepthMax ends the inspection of a JSON value that has a cycle in a field that is not encoded.
 	inspectedDepthMax = 1000
 	// listPageEntries is about one message of small entries.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"skerry/internal/pb/gatewaypb"
+	"skerry/internal/pb/kvpb"
 )
 
 // mutation is a change of one key in an atomic write or a transaction.
@@ -38,4 +39,23 @@ func newMutation(key Key, m *gatewaypb.Mutation, e expiry) (_ mutation, err erro
 	m.TtlMs, m.KeepExpiry = e.ttlMs, e.keepsExisting
 	m.Key, err = appendKey(nil, key)
 	return mutation{m, e.lease}, err
+}
+
+// toStoreMutation converts a mutation to the form that the batch stream has.
+func toStoreMutation(m *gatewaypb.Mutation) *kvpb.Mutation {
+	converted := &kvpb.Mutation{Key: m.Key, Tag: m.Tag, ExpireInMs: m.TtlMs}
+	switch op := m.Op.(type) {
+	case *gatewaypb.Mutation_Put:
+		if converted.Op = (&kvpb.Mutation_Set{Set: op.Put}); m.KeepExpiry {
+			converted.Op = &kvpb.Mutation_SetKeepingExpiry{SetKeepingExpiry: op.Put}
+		}
+	case *gatewaypb.Mutation_Delete:
+		converted.Op = &kvpb.Mutation_Delete{Delete: true}
+	case *gatewaypb.Mutation_Increment:
+		sum := &kvpb.Fold{By: kvpb.Folding_FOLDING_SUM, Operand: encodeCounter(op.Increment)}
+		if converted.Op = (&kvpb.Mutation_Fold{Fold: sum}); m.KeepExpiry && m.TtlMs > 0 {
+			converted.Op = &kvpb.Mutation_FoldKeepingExpiry{FoldKeepingExpiry: sum}
+		}
+	}
+	return converted
 }

@@ -83,7 +83,7 @@ func TestACallThatTwoStoresShedFails(t *testing.T) {
 	cluster := startFakeCluster(t)
 	client := cluster.connect(Config{})
 	result := start(func() error {
-		_, err := client.Atomic().Put("a", 1).Commit(t.Context())
+		_, err := client.Atomic().Delete("z").Put("a", 1).Commit(t.Context())
 		return err
 	})
 	for range shedAttemptsMax {

@@ -59,7 +59,7 @@ func (q *Queue) EnqueueMany(ctx context.Context, values []any, options ...Enqueu
 	if len(values) == 0 {
 		return nil, q.err
 	}
-	request := &gatewaypb.EnqueueRequest{Keyspace: q.client.config.Keyspace, IdempotencyKey: rand.Text()}
+	request := &gatewaypb.EnqueueRequest{Keyspace: q.client.config.Keyspace}
 	for _, value := range values {
 		message, err := q.newMessage(value, options)
 		if err != nil {
@@ -74,6 +74,13 @@ func (q *Queue) EnqueueMany(ctx context.Context, values []any, options ...Enqueu
 	defer cancel()
 	ctx, cancelRetries := context.WithTimeout(ctx, atomicRetryMax)
 	defer cancelRetries()
+	planned := planCommit(new(gatewaypb.WriteRequest), request.Messages)
+	if written, err := q.client.sendCommit(ctx, planned); err != nil {
+		return nil, err
+	} else if written != nil {
+		return planned.messageIDs, nil
+	}
+	request.IdempotencyKey = rand.Text()
 	var response gatewaypb.EnqueueResponse
 	if e, mayBeApplied := q.client.callGateway(ctx, "Enqueue", request, &response); mayBeApplied {
 		return nil, afterUncertainAttempt(e)

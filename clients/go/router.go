@@ -1,6 +1,7 @@
 package skerry
 
 import (
+	"bytes"
 	"container/list"
 	"context"
 	"fmt"
@@ -10,15 +11,19 @@ import (
 	"skerry/internal/pb/kvpb"
 )
 
-// operation is a get or a write of one key. The caller's goroutine takes it through all of its attempts.
+// operation is a get, or a write to one shard. The caller's goroutine takes it through all of its attempts.
 type operation struct {
 	// key has the user key after hashBytes free bytes, and sortKey is a part of it.
 	key, sortKey []byte
 	// mutation is an encoded Mutation, or nil for a get.
 	mutation    []byte
 	wantsReport bool
-	deadline    time.Time
-	keyspace    *keyspace
+	// atomicKeys has all keys of an atomic write. mutation then has the encoded fields of its WriteCommand. If the
+	// keys are in several shards, the operation ends with an empty result.
+	atomicKeys [][]byte
+	isFence    bool
+	deadline   time.Time
+	keyspace   *keyspace
 
 	sessionID uint64
 	ticket    ticket
@@ -55,6 +60,25 @@ func newOperation(key Key) (*operation, error) {
 func (op *operation) recycle() {
 	*op = operation{key: op.key, outcome: op.outcome}
 	operations.Put(op)
+}
+
+// fitsRoute says whether all keys are in the shard of the current attempt.
+func (op *operation) fitsRoute() bool {
+	buffer := make([]byte, hashBytes, 64)
+	for _, key := range op.atomicKeys[1:] {
+		buffer = append(buffer[:hashBytes], key...)
+		if sortKey := op.keyspace.sortKey(buffer); !op.route.endsAfter(sortKey) || bytes.Compare(sortKey, op.route.start) < 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// becomeFence replaces an atomic write with an unknown outcome by one that has its sequence number and always
+// fails. The shard returns the result of the original, or else records that it must never be applied. After a
+// split, both halves can do so.
+func (op *operation) becomeFence() {
+	op.mutation, op.atomicKeys, op.isFence = encodeFence(op.atomicKeys[0]), op.atomicKeys[:1], true
 }
 
 // execute runs an operation until it succeeds, fails permanently or runs out of time.
@@ -110,6 +134,10 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 		if f.kind == sessionExpired && !op.mayBeApplied {
 			// No attempt was applied, but the shard's watermark has passed the number. A new one will do.
 			rule = retryRule{action: backOff, certain: true}
+		} else if f.kind == sessionExpired && op.atomicKeys != nil && !op.isFence {
+			// A shard also responds so if an earlier attempt has failed a check that would now pass.
+			op.becomeFence()
+			continue
 		}
 		op.mayBeApplied = op.mutation != nil && (op.mayBeApplied || !rule.certain)
 		if !op.mayBeApplied {
@@ -177,14 +205,22 @@ func (c *Client) openSession(ctx context.Context) (uint64, *Error) {
 		return 0, interruptedError(ctx, fmt.Errorf("the first write needs a session, and placement has not provided one"))
 	}
 	if c.sessionID.Load() == 0 {
-		var response kvpb.AllocateIdsResponse
-		request := &kvpb.AllocateIdsRequest{ClusterId: c.clusterID, Count: 1, Session: true}
-		if e := c.placement.call(ctx, "AllocateIds", request, &response); e != nil {
+		id, e := c.allocateSession(ctx)
+		if e != nil {
 			return 0, e
 		}
-		c.sessionID.Store(response.FirstId)
+		c.sessionID.Store(id)
 	}
 	return c.sessionID.Load(), nil
+}
+
+func (c *Client) allocateSession(ctx context.Context) (uint64, *Error) {
+	var response kvpb.AllocateIdsResponse
+	request := &kvpb.AllocateIdsRequest{ClusterId: c.clusterID, Count: 1, Session: true}
+	if e := c.placement.call(ctx, "AllocateIds", request, &response); e != nil {
+		return 0, e
+	}
+	return response.FirstId, nil
 }
 
 // attempt sends the operation to the store that should serve it. The result is nil if it has succeeded.
@@ -196,6 +232,12 @@ func (c *Client) attempt(ctx context.Context, op *operation, now time.Time) *fai
 		if op.route == nil || op.mutation == nil || c.session.beginAttempt(&op.ticket, op.route.writes, now) {
 			break
 		}
+	}
+	if op.route != nil && op.atomicKeys != nil && !op.fitsRoute() {
+		if !op.mayBeApplied {
+			return nil
+		}
+		op.becomeFence()
 	}
 	var target *store
 	if op.route != nil {

@@ -38,7 +38,8 @@ func (c *Client) View(ctx context.Context, body func(ctx context.Context, tx *Re
 	return c.Transaction(ctx, func(ctx context.Context, tx *Tx) error { return body(ctx, &tx.ReadTx) })
 }
 
-// transaction is one call of Transaction. The store retries, queues and commits, and asks for each attempt.
+// transaction is one call of Transaction. Its first attempt is usually local (local_attempt.go). After that a
+// store retries, queues and commits, and asks for each attempt.
 type transaction struct {
 	client *Client
 	body   func(context.Context, *Tx) error
@@ -46,9 +47,8 @@ type transaction struct {
 	declared []byte
 	// selfConflict is the first attempt that wrote, through the client, a key that it had read.
 	selfConflict atomic.Pointer[ReadTx]
-	// id and storeID belong to the current stream.
-	id      string
-	storeID uint64
+	// needsRecord is set once a shard has rejected a ticket.
+	needsRecord bool
 	// revision and result are what the call returns, once runAt has returned nil.
 	revision uint64
 	result   error
@@ -69,8 +69,18 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 		isContended = c.updates.add(declared, 1) > 1
 		defer c.updates.add(declared, -1)
 	}
+	if !isContended && !c.contended.has(declared) && ctx.Err() == nil && c.ctx.Err() == nil {
+		err := t.endAtDeadline(t.runLocally(ctx))
+		if err == nil {
+			return Revision(t.revision), t.result
+		}
+		// An overloaded client must not move its load to the gateways.
+		if e := gatewayError(err); !e.Retryable || e.isShed() || e.Code == ErrClientOverloaded {
+			return 0, e
+		}
+	}
 	run := func(target *store, conn *connection, leaveGate func(bool)) error {
-		return t.runAt(ctx, target, conn, leaveGate)
+		return t.endAtDeadline(t.runAt(ctx, target, conn, leaveGate))
 	}
 	if e, _ := c.failOverGated(ctx, isContended, run); e != nil {
 		e.MayBeApplied = false
@@ -79,36 +89,79 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	return Revision(t.revision), t.result
 }
 
-// runAt runs attempts at one store. If it returns an error, nothing was written, and another store may be tried.
-func (t *transaction) runAt(ctx context.Context, target *store, conn *connection, leaveGate func(isServed bool)) error {
+// transactionStream is closed when the context with which it was opened ends, unless stopClosing is called.
+type transactionStream struct {
+	*longStream
+	id          string
+	storeID     uint64
+	stopClosing func() bool
+}
+
+// open returns a new stream, and the store's request for the first attempt.
+func (t *transaction) open(ctx context.Context, target *store, conn *connection) (*transactionStream, *gatewaypb.TransactionAttempt, error) {
 	deadline, _ := ctx.Deadline()
 	left := time.Until(deadline)
 	begin := &gatewaypb.BeginTransaction{Keyspace: t.client.config.Keyspace, TransactionId: rand.Text(), HeartbeatMs: heartbeatMs}
 	begin.TimeoutMs = uint32(max(1, (left - min(deadlineMargin, left/deadlineMarginDivisor)).Milliseconds()))
-	t.id, t.storeID = begin.TransactionId, target.id
 	if t.declared != nil {
 		begin.Keys = [][]byte{t.declared}
 	}
 	first := &gatewaypb.TransactionRequest{Request: &gatewaypb.TransactionRequest_Begin{Begin: begin}}
-	stream, err := conn.openLongStream(ctx, "Transaction", first, false)
+	opened, err := conn.openLongStream(ctx, "Transaction", first, false)
 	if err != nil {
+		return nil, nil, err
+	}
+	stream := &transactionStream{opened, begin.TransactionId, target.id, context.AfterFunc(ctx, opened.close)}
+	response := new(gatewaypb.TransactionResponse)
+	if err := stream.receive(response); err != nil {
+		stream.stopClosing()
+		stream.close()
+		return nil, nil, err
+	}
+	return stream, response.GetAttempt(), nil
+}
+
+// runLocally is like runAt, but begins with a local attempt.
+func (t *transaction) runLocally(ctx context.Context) (err error) {
+	ctx, closeStream := context.WithCancel(ctx)
+	defer closeStream()
+	local := &localAttempt{client: t.client, ctx: ctx, results: map[string]*gatewaypb.GetResponse{}, writes: new(gatewaypb.TransactionRequest)}
+	first := new(gatewaypb.TransactionAttempt)
+	if t.declared != nil {
+		if first.Results, err = local.read([][]byte{t.declared}); err != nil {
+			return err
+		}
+	}
+	tx := newTx(t, nil, first)
+	tx.local = local
+	return t.runAttempts(ctx, tx)
+}
+
+// runAt runs attempts at one store. If it returns an error, nothing was written, and another store may be tried.
+func (t *transaction) runAt(ctx context.Context, target *store, conn *connection, leaveGate func(isServed bool)) error {
+	ctx, closeStream := context.WithCancel(ctx)
+	defer closeStream()
+	stream, first, err := t.open(ctx, target, conn)
+	// The function may take long, or make calls of its own. The store serves a transaction that has begun first.
+	if leaveGate(err == nil); err != nil {
 		return err
 	}
-	stopClosing := context.AfterFunc(ctx, stream.close)
-	response := new(gatewaypb.TransactionResponse)
-	defer func() {
-		if stopClosing(); response.GetCommitted() != nil || response.GetRolledBack() {
-			go stream.closeGracefully()
-		} else {
-			stream.close()
-		}
-	}()
-	err = stream.receive(response)
-	// The function may take long, or make calls of its own. The store serves a transaction that has begun first.
-	leaveGate(err == nil)
+	return t.runAttempts(ctx, newTx(t, stream, first))
+}
+
+func (t *transaction) runAttempts(ctx context.Context, tx *Tx) error {
+	response, err := t.attempt(ctx, tx)
 	for err == nil && response.GetAttempt() != nil {
-		response, err = t.attempt(ctx, newTx(t, stream, response.GetAttempt()))
+		response, err = t.attempt(ctx, newTx(t, tx.stream, response.GetAttempt()))
 	}
+	if (response.GetCommitted() != nil || response.GetRolledBack()) && tx.stream != nil && tx.stream.stopClosing() {
+		go tx.stream.closeGracefully()
+	}
+	return err
+}
+
+// endAtDeadline makes a timeout the result of the call, and returns any other error.
+func (t *transaction) endAtDeadline(err error) error {
 	// The store's deadline is that of the call, so no time is left for another store.
 	if err != nil && gatewayError(err).Code == ErrDeadlineExceeded {
 		e := gatewayError(err)
@@ -167,24 +220,46 @@ func (t *transaction) conclude(ctx context.Context, tx *Tx, bodyError error) (*g
 	}
 	request := tx.takeWrites()
 	request.Request = &gatewaypb.TransactionRequest_Commit{Commit: true}
-	response, err := tx.exchange(request)
-	if err != nil && tx.hasWritten && gatewayError(err).MayBeApplied {
-		t.revision, err = t.resolve(ctx, gatewayError(err))
-		// An outcome that is still unknown is in the result.
-		finish(Revision(t.revision), t.result)
+	response, err := t.commit(ctx, tx, request)
+	finish(Revision(t.revision), t.result)
+	return response, err
+}
+
+// commit sets the revision, or the result if the outcome remains unknown.
+func (t *transaction) commit(ctx context.Context, tx *Tx, request *gatewaypb.TransactionRequest) (*gatewaypb.TransactionResponse, error) {
+	response, err := tx.serveLocally(request)
+	if errors.Is(err, ErrUndetermined) {
+		t.result = err
+		return nil, nil
+	}
+	if response == nil && err == nil {
+		if tx.writtenKey != nil && !t.needsRecord {
+			var finish func()
+			request.Ticket, finish = t.client.issueTicket(ctx, tx.writtenKey)
+			defer finish()
+		}
+		response, err = tx.exchange(request)
+	}
+	if t.revision = response.GetCommitted().GetRevision(); err == nil {
+		return response, nil
+	}
+	e := gatewayError(err)
+	if tx.hasWritten && e.MayBeApplied {
+		t.revision, err = t.resolve(ctx, tx.stream, request.Ticket, e)
 		return nil, err
 	}
-	t.revision = response.GetCommitted().GetRevision()
-	finish(Revision(t.revision), nil)
-	return response, err
+	if e.Details["reason"] == ticketExpired {
+		t.needsRecord, e.Retryable = true, true
+	}
+	return nil, e
 }
 
 // resolve determines the outcome of a commit whose response was lost. It returns an error only if the transaction
 // has not committed and no longer can.
-func (t *transaction) resolve(ctx context.Context, failure *Error) (revision uint64, _ error) {
+func (t *transaction) resolve(ctx context.Context, stream *transactionStream, issued *gatewaypb.Ticket, failure *Error) (revision uint64, _ error) {
 	var outcome gatewaypb.ResolveTransactionResponse
-	request := &gatewaypb.ResolveTransactionRequest{Keyspace: t.client.config.Keyspace, TransactionId: t.id}
-	e, _ := t.client.failOver(ctx, t.storeID, func(_ *store, conn *connection) error {
+	request := &gatewaypb.ResolveTransactionRequest{Keyspace: t.client.config.Keyspace, TransactionId: stream.id, Ticket: issued}
+	e, _ := t.client.failOver(ctx, stream.storeID, func(_ *store, conn *connection) error {
 		ctx, cancel := context.WithTimeout(ctx, resolveAttemptMax)
 		defer cancel()
 		return conn.Invoke(ctx, gatewayService+"ResolveTransaction", request, &outcome)

@@ -32,7 +32,7 @@ func TestLostCommitIsResolvedAtAnotherStore(t *testing.T) {
 	cluster := startFakeCluster(t)
 	db, runs := cluster.connect(Config{}), 0
 	result := start(func() error {
-		return db.Transaction(t.Context(), func(_ context.Context, tx *Tx) error { runs++; return tx.Put("a", 1) })
+		return db.Transaction(t.Context(), func(_ context.Context, tx *Tx) error { runs++; return errors.Join(tx.Put("a", 1), tx.Put("z", 1)) })
 	})
 	ids := map[string]bool{}
 	for _, hasCommitted := range []bool{false, true} {
@@ -57,8 +57,8 @@ func TestInterruptedTransactionIsUndeterminedOnlyAfterItsCommit(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		result := start(func() error {
 			return db.Transaction(ctx, func(_ context.Context, tx *Tx) (err error) {
-				if err = tx.Put("a", 1); reads {
-					_, err = tx.Get("b")
+				if err = errors.Join(tx.Put("a", 1), tx.Put("z", 1)); reads {
+					_, err = tx.Get("a")
 				}
 				return err
 			})
@@ -78,7 +78,6 @@ func TestCancellationIsNotBlamedOnTheFunction(t *testing.T) {
 	result := start(func() error {
 		return db.Transaction(ctx, func(context.Context, *Tx) error { cancel(); return nil })
 	})
-	cluster.nextTransaction()
 	expect(t, expectError(t, receive(t, result), ErrAborted).Message, "cancelled by the caller")
 }
 
@@ -94,8 +93,7 @@ func TestFunctionMustWaitForItsReads(t *testing.T) {
 			return nil
 		})
 	})
-	call, _ := cluster.nextTransaction()
-	call.nextRequest(t)
+	cluster.nextOp()
 	close(isReading)
 	expect(t, expectError(t, receive(t, result), ErrInvalidArgument).Details["reason"], "MISSING_AWAIT")
 	for _, err := range []error{receive(t, read), escaped.Put("a", 1)} {
@@ -116,8 +114,9 @@ func TestOlderStoresAreReportedWithoutAnUnknownOutcome(t *testing.T) {
 			}
 		}
 	}()
+	db.contended.add([]byte("a"))
 	_, updateError := Update(ctx, db, "a", addOne)
-	_, enqueueError := db.Queue("q").Enqueue(ctx, 1)
+	_, enqueueError := db.Atomic().Delete("a").Enqueue(db.Queue("q"), 1).Commit(ctx)
 	_, leaseError := db.Lease(ctx, time.Minute)
 	consumeError := db.Queue("q").Consume(ctx, func(context.Context, Message) error { return nil }, ConsumeOptions{})
 	for _, err := range []error{updateError, enqueueError, leaseError, consumeError, db.DeleteRange(ctx, Range{Prefix: "a"})} {
@@ -140,8 +139,16 @@ func TestPanicContinuesOnlyAfterConsistentReads(t *testing.T) {
 	thrown := make(chan any, 1)
 	go func() {
 		defer func() { thrown <- recover() }()
-		_ = db.View(t.Context(), func(context.Context, *ReadTx) error { runs++; panic(runs) })
+		_ = db.View(t.Context(), func(_ context.Context, tx *ReadTx) error {
+			if runs++; runs == 1 {
+				must(tx.GetMany("a", "b"))
+			}
+			panic(runs)
+		})
 	}()
+	for _, revision := range []byte{7, 7, 8, 8} {
+		cluster.nextOp().find(revision)
+	}
 	broken, _ := cluster.nextTransaction()
 	expect(t, broken.nextRequest(t).GetRollback(), true)
 	broken.end <- errBroken
@@ -153,5 +160,5 @@ func TestPanicContinuesOnlyAfterConsistentReads(t *testing.T) {
 		expect(t, call.nextRequest(t).GetRollback(), true)
 		check(t, call.SendMsg(response))
 	}
-	expect(t, receive(t, thrown), 3)
+	expect(t, receive(t, thrown), 4)
 }

@@ -19,7 +19,9 @@ import (
 // call other than [ErrNotFound]: the transaction decides whether to run the function again.
 type ReadTx struct {
 	transaction *transaction
-	stream      *longStream
+	// stream is nil while local serves the attempt.
+	stream *transactionStream
+	local  *localAttempt
 	// declared is the entry of the transaction's declared key.
 	declared Entry
 	// parent is the attempt in whose function this transaction runs, or nil.
@@ -42,16 +44,18 @@ type ReadTx struct {
 	unsent      *gatewaypb.TransactionRequest
 	unsentBytes int
 	hasWritten  bool
-	leased      leasedKeys
+	// writtenKey is that of the last mutation, or nil.
+	writtenKey []byte
+	leased     leasedKeys
 }
 
 // Tx is an attempt that can also write. Its writes are buffered, and are applied together at the commit. A write
 // that returns an error makes the transaction fail, even if the function ignores it.
 type Tx struct{ ReadTx }
 
-func newTx(t *transaction, stream *longStream, attempt *gatewaypb.TransactionAttempt) *Tx {
+func newTx(t *transaction, stream *transactionStream, attempt *gatewaypb.TransactionAttempt) *Tx {
 	tx := &Tx{ReadTx{transaction: t, stream: stream, unsent: new(gatewaypb.TransactionRequest), leased: leasedKeys{}}}
-	for _, result := range attempt.Results {
+	for _, result := range attempt.GetResults() {
 		tx.declared = decodeEntry(result.Entry)
 		tx.reads.addKeys(t.declared)
 	}
@@ -164,6 +168,7 @@ func (tx *Tx) mutate(m mutation, err error) error {
 	}
 	return tx.buffer(m.Mutation, err, func() {
 		tx.unsent.Mutations, tx.hasWritten = append(tx.unsent.Mutations, m.Mutation), true
+		tx.writtenKey = m.Key
 		tx.leased.record(m)
 	})
 }
@@ -176,8 +181,7 @@ func (tx *Tx) buffer(write proto.Message, invalid error, add func()) error {
 		if err == nil && invalid != nil {
 			err, tx.invalidWrite = invalid, invalid
 		}
-		count := len(tx.unsent.Mutations) + len(tx.unsent.Messages) + len(tx.unsent.Holding)
-		hasRoom := count < requestWritesMax && tx.unsentBytes < batchBytesTarget
+		hasRoom := countWrites(tx.unsent) < requestWritesMax && tx.unsentBytes < batchBytesTarget
 		if err == nil && hasRoom {
 			add()
 			tx.unsentBytes += proto.Size(write)
@@ -205,7 +209,7 @@ func (tx *ReadTx) checkOpenLocked() error {
 	case tx.isEnded:
 		return invalidArgument("transaction", "TRANSACTION_ENDED", "the transaction has ended: use tx only until its function returns")
 	case tx.next != nil:
-		return &Error{Code: ErrAborted, Message: "the attempt had a conflict, and the function will run again", Retryable: true}
+		return conflictError()
 	}
 	return cmp.Or(tx.misuse, tx.failure, tx.invalidWrite)
 }
@@ -245,7 +249,21 @@ func (tx *ReadTx) call(complete func(*gatewaypb.TransactionRequest)) (*gatewaypb
 	return response, nil
 }
 
+// serveLocally returns neither a response nor an error if the request is for the stream, which is then open.
+func (tx *ReadTx) serveLocally(request *gatewaypb.TransactionRequest) (*gatewaypb.TransactionResponse, error) {
+	if tx.stream != nil {
+		return nil, nil
+	}
+	if response, err := tx.local.serve(request); response != nil || err != nil {
+		return response, err
+	}
+	return nil, tx.handOver()
+}
+
 func (tx *ReadTx) exchange(request *gatewaypb.TransactionRequest) (*gatewaypb.TransactionResponse, error) {
+	if response, err := tx.serveLocally(request); response != nil || err != nil {
+		return response, err
+	}
 	// If the store has already ended the stream, the response is its status.
 	if err := tx.stream.SendMsg(request); err != nil && err != io.EOF {
 		return nil, err

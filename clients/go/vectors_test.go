@@ -17,6 +17,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"skerry/internal/pb/gatewaypb"
 	"skerry/internal/pb/kvpb"
 )
 
@@ -29,6 +30,8 @@ type keyVector struct {
 type vector struct {
 	Key                                           keyVector
 	Encoded, Reason, Failure, Error, Action, Code string
+	Rows                                          []string
+	TTL                                           uint64
 	Hash                                          uint16
 	Read, Write                                   decision
 }
@@ -94,6 +97,15 @@ func TestSharedVectors(t *testing.T) {
 			}
 		},
 		"aliases": encodes,
+		"names": func(t *testing.T, v vector) {
+			name, message := must(appendKey(nil, v.Key.toKey())), &gatewaypb.NewMessage{Value: []byte("v"), Tag: uint32(TagText), DelayMs: 5}
+			held := planCommit(&gatewaypb.WriteRequest{Holding: []*gatewaypb.HeldLock{{Name: name}}}, nil)
+			row, notification := encodeMessage(encodeName(name), message, []byte("0123456789abcdef"), 1_700_000_000_000)
+			for i, found := range [][]byte{held.checks[0].Key, row.Key, row.GetPut(), notification.Key} {
+				expect(t, hex.EncodeToString(found), v.Rows[i])
+			}
+			expect(t, notification.TtlMs, v.TTL)
+		},
 		"prefixes": func(t *testing.T, v vector) {
 			expect(t, hex.EncodeToString(must(encodePrefix(v.Key.toKey()))), v.Encoded)
 		},

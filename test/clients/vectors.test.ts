@@ -6,6 +6,10 @@ import { keyBytesMax } from '../../src/base/limits.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { validateKey } from '../../src/client/core/arguments.js';
 import { classifyFailure, retryTable } from '../../src/client/core/router/retry_table.js';
+import { codecs } from '../../src/client/kv/codecs.js';
+import type { Scope } from '../../src/client/kv/entry.js';
+import { ValueCodec } from '../../src/client/kv/value_codec.js';
+import { Queue } from '../../src/client/recipes/queue/queue.js';
 import { type Key, KeyCodec } from '../../src/client/kv/key_codec.js';
 import { computeHashToken } from '../../src/model/slot.js';
 import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
@@ -33,6 +37,7 @@ const vectors = z
     longest_keys: z.array(z.object({ key: keyVector })).nonempty(),
     unreadable_keys: z.array(z.object({ encoded: text })).nonempty(),
     hashes: z.array(encoding.extend({ hash: z.number() })).nonempty(),
+    names: z.array(z.object({ key: keyVector, rows: z.array(text), ttl: z.number() })).nonempty(),
     retries: z.array(
       z.object({ failure: text, error: text, action: text, code: text, read: decision, write: decision }),
     ),
@@ -86,6 +91,24 @@ t.test('keys have the hashes in the vectors', async (t) => {
   for (const { key, encoded, hash } of vectors.hashes) {
     t.equal(encode(key).toString('hex'), encoded);
     t.equal(computeHashToken(encode(key)), hash, encoded);
+  }
+});
+
+t.test('locks and messages have the rows in the vectors', async (t) => {
+  const scope = {
+    keys: whole,
+    values: new ValueCodec(codecs.text, null),
+    runtime: { wallMs: () => 1_700_000_000_000 },
+  };
+  for (const { key, rows, ttl } of vectors.names) {
+    const name = toValue(key) as Key;
+    const [message, notification] = new Queue(scope as Scope, name).toMutations(
+      'v',
+      { delay: 5 },
+      Buffer.from('0123456789abcdef'),
+    );
+    const found = [whole.locks.encode(name), message?.key, message?.value, notification?.key];
+    t.strictSame([found.map((one) => one?.toString('hex')), notification?.expireInMs], [rows, ttl]);
   }
 });
 

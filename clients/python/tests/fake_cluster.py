@@ -70,6 +70,9 @@ class FakeCluster:
     def fail(self, op: kv.BatchOp, error: kv.Error) -> None:
         self._batch.send(kv.BatchResponse(results=[kv.BatchResult(id=op.id, error=error)]))
 
+    def fail_check(self, op: kv.BatchOp) -> None:
+        self._batch.send(kv.BatchResponse(results=[kv.BatchResult(id=op.id, write=kv.WriteResult(failed_checks=[0]))]))
+
     def break_stream(self) -> None:
         self._batch.send(grpc.StatusCode.UNAVAILABLE)
 

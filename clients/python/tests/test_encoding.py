@@ -8,6 +8,8 @@ from clusters import VECTORS, raises
 import skerry
 from skerry._arguments import to_ttl_ms
 from skerry._keys import decode_key, encode_key, encode_prefix, hash_prefix
+from skerry._proto.gateway_pb2 import NewMessage
+from skerry._reserved_rows import encode_lock_key, encode_message
 from skerry._values import decode_value, encode_value
 
 
@@ -45,6 +47,15 @@ def test_invalid_keys_match_the_vectors() -> None:
     for vector in VECTORS["unreadable_keys"]:
         with raises("UNREADABLE"):
             decode_key(bytes.fromhex(vector["encoded"]))
+
+
+def test_locks_and_messages_match_the_vectors() -> None:
+    for vector in VECTORS["names"]:
+        name = encode_key(to_key(vector["key"]))
+        message = NewMessage(queue=name, value=b"v", tag=2, delay_ms=5)
+        row, notification = encode_message(message, b"0123456789abcdef", 1_700_000_000_000)
+        assert [one.hex() for one in (encode_lock_key(name), row.key, row.put, notification.key)] == vector["rows"]
+        assert notification.ttl_ms == vector["ttl"]
 
 
 def test_hashes_match_the_vectors() -> None:

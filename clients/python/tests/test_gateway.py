@@ -41,7 +41,7 @@ async def take(watch: skerry.AsyncSubscription[list[skerry.Change]], count: int)
 
 
 async def test_an_atomic_write_is_retried_with_the_same_idempotency_key(fake: FakeCluster) -> None:
-    write, keys = fake.client.atomic().put("a", 1), []
+    write, keys = fake.client.atomic().put("a", 1).delete("z"), []
     for attempts in (2, 1):
         commit = asyncio.create_task(write.commit())
         for _ in range(attempts - 1):
@@ -73,7 +73,7 @@ async def test_an_old_store_is_left_for_one_that_was_restarted(fake: FakeCluster
     page = fake.page(fake.shards)
     page.stores.add(store_id=2, address=fake.address)
     fake.list_routes = lambda _: page
-    commit = asyncio.create_task(fake.client.atomic().put("a", 1).commit())
+    commit = asyncio.create_task(fake.client.atomic().put("a", 1).delete("z").commit())
     at_old_store = await fake.next_call()
     (restarted,) = (one for one in fake.client._cluster.stores.values() if one is not fake.client._gateway._current())
     restarted.problem = "it closed the stream"
@@ -203,7 +203,7 @@ async def test_a_cancelled_acquisition_releases_the_lock_after_its_stream_breaks
 
 async def test_a_store_of_another_cluster_gets_no_call(fake: FakeCluster, caplog: pytest.LogCaptureFixture) -> None:
     usual, fake.probe_error = fake.probe_error, kv.Error(cluster_mismatch=kv.ClusterMismatch())
-    commit = asyncio.create_task(fake.client.atomic().put("a", 1).commit())
+    commit = asyncio.create_task(fake.client.atomic().put("a", 1).delete("z").commit())
     await eventually(lambda: "another cluster" in caplog.text)
     assert fake._calls.empty()
     fake.probe_error = usual

@@ -107,7 +107,7 @@ async def test_a_timeout_says_whether_the_write_was_sent(fake: FakeCluster) -> N
     with raises("DEADLINE_EXCEEDED"):
         await fake.client.put("a", 1, timeout=0.3)
     with raises("DEADLINE_EXCEEDED"):
-        await fake.client.atomic().put("a", 1).commit(timeout=0.3)
+        await fake.client.atomic().put("a", 1).delete("z").commit(timeout=0.3)
 
 
 async def test_a_retry_delay_beyond_the_deadline_fails_at_once(fake: FakeCluster) -> None:
@@ -139,7 +139,7 @@ async def test_the_queues_are_bounded(fake: FakeCluster, monkeypatch: pytest.Mon
 async def test_close_fails_the_unfinished_calls(fake: FakeCluster) -> None:
     client = fake.client
     put, get = (asyncio.create_task(client.put("a", 1)), asyncio.create_task(client.get("a")))
-    commit = asyncio.create_task(client.atomic().put("a", 1).commit())
+    commit = asyncio.create_task(client.atomic().put("a", 1).delete("z").commit())
     acquire, change = (asyncio.create_task(client.lock("a").acquire()), asyncio.create_task(client.watch("a").next()))
     await asyncio.gather(fake.next_op(), fake.next_op(), fake.next_call(), fake.next_call(), fake.next_call())
     await client.close()

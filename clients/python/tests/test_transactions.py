@@ -155,6 +155,25 @@ async def test_a_lost_lock_fails_the_commit(kv: skerry.AsyncClient) -> None:
     assert await read(kv, "fenced transaction") == 1
 
 
+async def increment_at_gateway(tx: Tx, key: skerry.Key) -> None:
+    tx.increment(key)
+    await tx.get(key)
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+async def test_an_attempt_keeps_its_reads_when_it_moves_to_a_gateway(kv: skerry.AsyncClient, is_changed: bool) -> None:
+    key, seen = ("moving", is_changed), list[object]()
+
+    async def body(tx: Tx) -> None:
+        seen.append((entry := await tx.get(key)) and entry.value)
+        if is_changed and entry is None:
+            await kv.put(key, 1)
+        await increment_at_gateway(tx, (*key, "count"))
+
+    await kv.transaction(body)
+    assert (seen, await read(kv, (*key, "count"))) == ([None, 1] if is_changed else [None], 1)
+
+
 @pytest.mark.parametrize("lost", ["request", "response", "outcome"])
 async def test_a_lost_commit(kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch, lost: str) -> None:
     runs: list[Tx] = []
@@ -170,9 +189,9 @@ async def test_a_lost_commit(kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyP
     async def fail(*_: object, **__: object) -> None:
         raise failure
 
-    def body(tx: Tx) -> None:
+    async def body(tx: Tx) -> None:
         runs.append(tx)
-        tx.increment(("lost", lost))
+        await increment_at_gateway(tx, ("lost", lost))
 
     monkeypatch.setattr(Duplex, "send", lose_commit)
     if lost == "outcome":
@@ -199,5 +218,5 @@ async def test_a_response_counts_if_its_stream_ends_before_the_write_has_returne
             await asyncio.Event().wait()
 
     monkeypatch.setattr(Duplex, "write", write_slowly)
-    await kv.transaction(lambda tx: tx.increment("overtaken"))
+    await kv.transaction(lambda tx: increment_at_gateway(tx, "overtaken"))
     assert await read(kv, "overtaken") == 1

@@ -77,6 +77,15 @@ async def transfer(request: dict[str, Any], tx: skerry.AsyncTransaction) -> None
     tx.enqueue(request["queue"], request["value"])
 
 
+async def append_to_lists(request: dict[str, Any], tx: skerry.AsyncTransaction) -> list[str]:
+    texts = [entry.value if (entry := await tx.get(key)) else "" for key in request["keys"]]
+    for key, text in zip(request["keys"][: request["writes"]], texts, strict=False):
+        tx.put(key, text + request["value"])
+    if "key" in request:
+        await tx.count(request["key"])
+    return texts
+
+
 class Worker:
     """Drives either client. The calls of the blocking one run in threads."""
 
@@ -168,6 +177,8 @@ class Worker:
             case "transfer":
                 await kv.transaction(partial(transfer, request), timeout=timeout)
                 return {}
+            case "lists":
+                return {"values": await kv.transaction(partial(append_to_lists, request), timeout=timeout)}
             case "append":
                 return {"value": await call(kv.transaction, self.build_append(key, request), timeout=timeout)}
             case "enqueue":

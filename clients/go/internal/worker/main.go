@@ -40,6 +40,7 @@ type request struct {
 		Value json.RawMessage
 	}
 	Increments, Keys []skerry.Key
+	Writes           int
 }
 
 type response map[string]any

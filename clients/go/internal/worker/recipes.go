@@ -27,6 +27,8 @@ func (w *worker) runRecipe(ctx context.Context, r request) (response, error) {
 		return response{}, w.client.DeleteRange(ctx, skerry.Range{Prefix: r.Key})
 	case "append":
 		return w.appendText(ctx, r)
+	case "lists":
+		return w.appendToLists(ctx, r)
 	case "transfer":
 		return response{}, w.transfer(ctx, r)
 	case "enqueue":
@@ -49,6 +51,36 @@ func (w *worker) runRecipe(ctx context.Context, r request) (response, error) {
 		return w.watchLock(r).next()
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func (w *worker) appendToLists(ctx context.Context, r request) (response, error) {
+	var added string
+	if err := json.Unmarshal(r.Value, &added); err != nil {
+		return nil, err
+	}
+	var texts []string
+	err := w.client.Transaction(ctx, func(_ context.Context, tx *skerry.Tx) (err error) {
+		texts = make([]string, len(r.Keys))
+		for i, key := range r.Keys {
+			entry, err := tx.Get(key)
+			if err == nil {
+				err = entry.Value.Decode(&texts[i])
+			} else if errors.Is(err, skerry.ErrNotFound) {
+				err = nil
+			}
+			if err == nil && i < r.Writes {
+				err = tx.Put(key, texts[i]+added)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if r.Key != nil {
+			_, err = tx.Count(skerry.Range{Prefix: r.Key})
+		}
+		return err
+	})
+	return response{"values": texts}, err
 }
 
 func useLease(ctx context.Context, op string, lease *skerry.Lease) (response, error) {

@@ -53,7 +53,7 @@ class AsyncClient:
         self._timeout = to_seconds(timeout, "timeout")
         self._cluster = Cluster(parse_addresses(placement), keyspace, Transport(tls, token), self._timeout)
         self._router = Router(self._cluster)
-        self._gateway = Gateway(self._cluster)
+        self._gateway = Gateway(self._cluster, self._router)
         self._holdings: set[Holding] = set()
 
     async def connect(self) -> None:

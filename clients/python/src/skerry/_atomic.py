@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from skerry._arguments import Duration, to_ttl_ms, to_whole_number
+from skerry._commit import Commit
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, decode_key, encode_key
@@ -107,7 +108,7 @@ class AtomicBuilder:
 
     async def _commit(self, timeout: Duration | None) -> AtomicResult:
         deadline = now() + min(self._gateway.to_timeout(timeout), ATOMIC_TIMEOUT_MAX)
-        request = WriteRequest(idempotency_key=str(uuid.uuid4()))
+        request = WriteRequest()
         request.MergeFrom(self._request)
         messages = list(self._messages)
         if request.ByteSize() + sum(one.ByteSize() for one in messages) > MESSAGE_BYTES_MAX:
@@ -117,9 +118,10 @@ class AtomicBuilder:
         response = await write_leased(
             self._leases,
             deadline,
-            lambda: self._send(request, messages, deadline - now()),
+            lambda: self._send(request, messages, deadline),
             lambda written: written.revision if written.applied else 0,
         )
+        self._gateway.contention.record_failures(request.checks, response.failed_checks)
         results = zip(request.mutations, response.results, strict=False)
         return AtomicResult(
             response.applied,
@@ -129,7 +131,10 @@ class AtomicBuilder:
             tuple(decode_key(request.holding[at].name) for at in response.lost_locks),
         )
 
-    async def _send(self, write: WriteRequest, messages: list[NewMessage], timeout: float) -> WriteResponse:
+    async def _send(self, write: WriteRequest, messages: list[NewMessage], deadline: float) -> WriteResponse:
+        if (written := await Commit(self._gateway, write, messages).send(deadline)) is not None:
+            return written
+        write.idempotency_key, timeout = str(uuid.uuid4()), deadline - now()
         # Every store has the older call.
         if not messages:
             return await self._gateway.call("Write", write, WriteResponse, timeout, is_write=True)

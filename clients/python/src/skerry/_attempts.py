@@ -1,4 +1,6 @@
-"""The stream of a transaction. The store retries, queues and commits, and asks for each attempt.
+"""The attempts of a transaction.
+
+The first is usually local. After that a store retries, queues and commits, and asks for each attempt.
 
 Both clients run the same loop: begin_attempt(), the caller's function, and finish_attempt(). Only the
 function runs outside the event loop of the blocking client.
@@ -15,12 +17,13 @@ from skerry._duplex import Duplex
 from skerry._errors import SkerryError, closed_error, final_error, invalid_argument, timeout_error
 from skerry._gateway import Failover, Gateway
 from skerry._lease import LeasedPut, write_leased
+from skerry._local_attempt import LocalAttempt, Write, conflict_error
 from skerry._nested_writes import ReadSet
 from skerry._proto import gateway_pb2 as pb
 from skerry._reads import to_entry
 from skerry._runtime import now, shared_result
+from skerry._tickets import TICKET_EXPIRED
 
-Write: TypeAlias = pb.Mutation | pb.NewMessage | pb.HeldLock
 _Stream: TypeAlias = Duplex[pb.TransactionResponse]
 
 
@@ -47,10 +50,13 @@ def _or_zero(revision: int | None) -> int:
 class Attempt:
     """One run of the function. Any thread may buffer a write."""
 
-    def __init__(self, run: "Run", stream: _Stream, reads: ReadSet, first: pb.TransactionAttempt) -> None:
+    def __init__(
+        self, run: "Run", server: _Stream | LocalAttempt, reads: ReadSet, first: pb.TransactionAttempt
+    ) -> None:
         self.gateway = run.gateway
         self.is_read_only = run.is_read_only
-        self.stream = stream
+        self.server = server
+        self.written_key: bytes | None = None
         self.reads = reads
         self.declared = to_entry(first.results[0]) if first.results else None
         """The entry of the key of update()."""
@@ -61,6 +67,7 @@ class Attempt:
         self.next: pb.TransactionAttempt | None = None
         self.failure: SkerryError | None = None
         self._deadline = run.deadline
+        self._open_stream = run.open_stream
         self._unsent: deque[Write] = deque()
         self._requesting = asyncio.Lock()
 
@@ -69,7 +76,7 @@ class Attempt:
             message = "the transaction has ended: use tx only until its function returns"
             raise invalid_argument("transaction", "TRANSACTION_ENDED", message)
         if self.next is not None:
-            raise SkerryError("ABORTED", "the attempt had a conflict, and the function will run again", retryable=True)
+            raise conflict_error()
         if (error := self.reads.misuse or self.failure) is not None:
             raise SkerryError(error.code, error.message, retryable=error.retryable, details=error.details)
 
@@ -81,6 +88,8 @@ class Attempt:
                     "read_only", "READ_ONLY", "the transaction is read-only: omit read_only to write"
                 )
             self.has_written = True
+        if isinstance(write, pb.Mutation):
+            self.written_key = write.key
         self._unsent.append(write)
 
     async def read(self, request: pb.TransactionRequest) -> pb.TransactionResponse:
@@ -97,18 +106,36 @@ class Attempt:
         self.check_open()
         return response
 
+    async def serve_locally(self, request: pb.TransactionRequest) -> pb.TransactionResponse | None:
+        """Returns None if the attempt has failed, or if the request is for the stream, which is then open."""
+        async with self._requesting:
+            if self.failure is not None or not isinstance(local := self.server, LocalAttempt):
+                return None
+            try:
+                if (response := await local.serve(request, list(self._unsent))) is not None:
+                    return response
+                self.server, _ = await self._open_stream()
+                await local.repeat_reads(self.server)
+            except SkerryError as error:
+                if error.may_be_applied and isinstance(self.server, LocalAttempt):
+                    raise
+                self.failure = error
+            return None
+
     async def exchange(self, request: pb.TransactionRequest) -> pb.TransactionResponse:
         """Sends the buffered writes and a request. The response is empty if the attempt has ended."""
+        if (served := await self.serve_locally(request)) is not None:
+            return served
         async with self._requesting:
-            while self.next is None and self.failure is None:
+            while self.next is None and self.failure is None and isinstance(stream := self.server, Duplex):
                 message = pb.TransactionRequest() if request.rollback else self._take_writes()
                 is_last = request.rollback or not self._unsent
                 message.MergeFrom(request if is_last else pb.TransactionRequest(flush=True))
                 try:
-                    if self.stream.ended.done() or now() >= self._deadline:
-                        raise self.stream.to_error() if self.stream.ended.done() else timeout_error(None, False)
+                    if stream.ended.done() or now() >= self._deadline:
+                        raise stream.to_error() if stream.ended.done() else timeout_error(None, False)
                     self.is_commit_sent = message.commit
-                    response = await self.stream.send(message, self._deadline)
+                    response = await stream.send(message, self._deadline)
                 except SkerryError as error:
                     self.failure = error
                     break
@@ -147,20 +174,37 @@ class Run:
         self._failover = Failover(gateway, is_refusable=True)
         self._id = ""
         self._last: Attempt | None = None
+        self._counted: list[bytes] = []
+        self._needs_record = self._is_closed = False
+
+    @property
+    def is_open(self) -> bool:
+        return not self._is_closed
 
     async def begin_attempt(self) -> Attempt:
         last = self._last
+        server: _Stream | LocalAttempt
         if last is not None and last.next is not None:
-            stream, first = last.stream, last.next
+            server, first = last.server, last.next
         else:
             await self.gateway.cluster.open(self.deadline)
-            stream, first = await self.gateway.cluster.tasks.run(self._open_in_turn())
+            if last is None and not self._count_update():
+                server = LocalAttempt(self.gateway, self.deadline)
+                first = pb.TransactionAttempt(results=await server.read(self._keys))
+            else:
+                server, first = await self.gateway.cluster.tasks.run(self.open_stream())
         reads = ReadSet(self.gateway.cluster, None if last is None else last.reads)
         reads.keys.update(self._keys)
-        self._last = Attempt(self, stream, reads, first)
+        self._last = Attempt(self, server, reads, first)
         return self._last
 
-    async def _open_in_turn(self) -> tuple[_Stream, pb.TransactionAttempt]:
+    def _count_update(self) -> bool:
+        """Returns whether this is an update that must queue for its key."""
+        self._counted, contention = self._keys, self.gateway.contention
+        counts = [contention.count_updates(key, 1) for key in self._keys]
+        return max(counts, default=0) > 1 or any(map(contention.has, self._keys))
+
+    async def open_stream(self) -> tuple[_Stream, pb.TransactionAttempt]:
         """The function runs outside the gate, because it may take long or make calls of its own."""
         async with self.gateway.gates.entered(self.deadline, self._keys):
             return await self._open()
@@ -169,6 +213,9 @@ class Run:
         while now() < self.deadline:
             try:
                 store = await self._failover.find_store(self.deadline)
+                if self._is_closed:
+                    # A read that outlives its function must not open a stream that nothing would close.
+                    raise missing_await_error()
                 self._id, left = str(uuid.uuid4()), self.deadline - now()
                 margin = min(limits.DEADLINE_MARGIN, left * limits.DEADLINE_MARGIN_SHARE)
                 begin = pb.BeginTransaction(
@@ -184,13 +231,13 @@ class Run:
             except SkerryError as error:
                 await self._recover(error)
             except asyncio.CancelledError:
-                self.close()
+                self._close_stream()
                 raise
         raise timeout_error(self._failover.last_error, may_be_applied=False)
 
     async def _recover(self, error: SkerryError) -> None:
         """Follows a failure that has written nothing. It raises unless another store should be tried."""
-        self.close()
+        self._close_stream()
         if error.may_be_applied:
             error = SkerryError("STORE_UNAVAILABLE", error.message, retryable=True, details=error.details)
         # The store's deadline is that of the call, so no time is left for another store.
@@ -219,27 +266,44 @@ class Run:
             revision = await write_leased(attempt.leases, self.deadline, lambda: self._commit(attempt), _or_zero)
             is_final, self.revision = revision is not None, revision or 0
         if is_final:
-            self.stream, tasks = None, self.gateway.cluster.tasks
-            ending = tasks.spawn(attempt.stream.finish(now() + limits.LOCK_RELEASE_TIMEOUT))
-            ending.add_done_callback(lambda _: attempt.stream.close())
+            if isinstance(stream := attempt.server, Duplex):
+                self.stream, tasks = None, self.gateway.cluster.tasks
+                ending = tasks.spawn(stream.finish(now() + limits.LOCK_RELEASE_TIMEOUT))
+                ending.add_done_callback(lambda _: stream.close())
+            self.close()
         elif attempt.next is None:
-            await self._recover(attempt.failure or SkerryError("INTERNAL", "the store sent an unexpected response"))
+            error = attempt.failure or SkerryError("INTERNAL", "the store sent an unexpected response")
+            if error.reason == TICKET_EXPIRED:
+                self._needs_record = True
+                self._close_stream()
+            elif isinstance(attempt.server, Duplex):
+                await self._recover(error)
+            # A local attempt has retried its requests, so only a conflict is worth another.
+            elif error.code != "ABORTED":
+                raise error
         return is_final
 
     async def _commit(self, attempt: Attempt) -> int | None:
         """Returns the revision, or None if the attempt has not committed and no longer can."""
-        response = await attempt.exchange(pb.TransactionRequest(commit=True))
+        if (response := await attempt.serve_locally(pb.TransactionRequest(commit=True))) is not None:
+            return response.committed.revision
+        if not isinstance(stream := attempt.server, Duplex):
+            return None
+        key = None if self._needs_record else attempt.written_key
+        async with self.gateway.tickets.issued(key, self.deadline) as ticket:
+            return await self._commit_at(stream, attempt, ticket)
+
+    async def _commit_at(self, stream: _Stream, attempt: Attempt, ticket: pb.Ticket | None) -> int | None:
+        response = await attempt.exchange(pb.TransactionRequest(commit=True, ticket=ticket))
         if response.HasField("committed"):
             return response.committed.revision
-        if (
-            attempt.failure is None
-            or not (attempt.is_commit_sent and attempt.has_written)
-            or attempt.stream.is_rejected
-        ):
+        if attempt.failure is None or not (attempt.is_commit_sent and attempt.has_written) or stream.is_rejected:
             return None
-        self.close()
-        self.gateway.leave(attempt.stream.store)
-        request = pb.ResolveTransactionRequest(keyspace=self.gateway.cluster.keyspace, transaction_id=self._id)
+        self._close_stream()
+        self.gateway.leave(stream.store)
+        request = pb.ResolveTransactionRequest(
+            keyspace=self.gateway.cluster.keyspace, transaction_id=self._id, ticket=ticket
+        )
         left, each = self.deadline - now(), limits.RESOLVE_ATTEMPT_MAX
         try:
             outcome = await self.gateway.call(
@@ -256,6 +320,12 @@ class Run:
         """Ends the stream, so that the store holds nothing for this transaction."""
         if self._last is not None:
             self._last.is_ended = True
+        for key in self._counted:
+            self.gateway.contention.count_updates(key, -1)
+        self._counted, self._is_closed = [], True
+        self._close_stream()
+
+    def _close_stream(self) -> None:
         if self.stream is not None:
             self.stream.close()
             self.stream = None

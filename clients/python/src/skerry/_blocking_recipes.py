@@ -95,7 +95,7 @@ def run_transaction(run: Run, body: Callable[[Transaction], T]) -> T:
                 if background.run(run.finish_attempt(attempt, has_raised=False)):
                     return result
     finally:
-        if run.stream is not None:
+        if run.is_open:
             background.clean_up(close())
 
 

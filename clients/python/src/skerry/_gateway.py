@@ -13,12 +13,15 @@ from google.rpc.status_pb2 import Status
 
 from skerry._arguments import Duration, to_seconds
 from skerry._cluster import Cluster
+from skerry._contention import Contention
 from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
 from skerry._liveness import GuardedCall
 from skerry._load import SHED_LIMIT, CallGates
 from skerry._proto.gateway_pb2 import ChangesResponse, WatchLockResponse, WatchResponse
+from skerry._router import Router
 from skerry._runtime import back_off, logger, now
 from skerry._store import Store
+from skerry._tickets import Tickets
 from skerry._transport import serialize
 
 Response = TypeVar("Response", bound=Message)
@@ -29,8 +32,12 @@ _URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "RenewClaims", "Settl
 
 
 class Gateway:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, router: Router) -> None:
         self.cluster = cluster
+        self.router = router
+        """It serves the commits and reads that need no gateway."""
+        self.tickets = Tickets(cluster)
+        self.contention = Contention()
         self.gates = CallGates()
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)
@@ -80,7 +87,7 @@ class Gateway:
     ) -> Response:
         """Makes a unary call, and gives one store at most `each` seconds.
 
-        A repeatable write must have an idempotency key, because it is retried like a read.
+        A repeatable write must have a ticket or an idempotency key, because it is retried like a read.
         """
         deadline = now() + timeout
         await self.cluster.open(deadline)

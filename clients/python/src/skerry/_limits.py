@@ -19,6 +19,13 @@ CONCURRENCY_MAX = 10_000
 VISIBILITY_TIMEOUT_MIN = 1.0
 # The characters of a handler's error that are stored with its message.
 FAILURE_TEXT_MAX = 1000
+# The keys and values of a write that is one command, and what a change of an expiry counts towards them.
+COMMIT_BYTES_MAX = 2 * VALUE_BYTES_MAX
+TOUCH_BYTES = 1025 * 1024
+# The value and the delay of a message, and the TTL of the row that wakes its consumers.
+QUEUED_VALUE_BYTES_MAX = 1024 * 1024
+QUEUE_DELAY_MS_MAX = 10 * 365 * 24 * 3600 * 1000
+NOTIFICATION_TTL_MS = 60_000
 TOKEN_BYTES_MAX = 256
 BIGINT_BYTES_MAX = 127
 TTL_MAX = 100 * 366 * 24 * 3600.0
@@ -30,6 +37,13 @@ TIMEOUT_DEFAULT = 10.0
 TIMEOUT_MAX = 24 * 3600.0
 # Stores keep an idempotency record for an hour, so a write or transaction is retried for less than that.
 ATOMIC_TIMEOUT_MAX = 1800.0
+# The keys that a transaction reads without a gateway, each in a request of its own.
+LOCAL_READS_MAX = 64
+# A key counts as contended for longer than a gateway remembers the loss of a writer.
+CONTENDED_FOR = 2.0
+CONTENDED_KEYS_MAX = 4096
+# Without a session for tickets, a commit uses an idempotency record after this time.
+TICKET_WAIT_MAX = 1.0
 # The backoff, from about one round trip up to a small fraction of an election.
 BACKOFF_FIRST = 0.01
 BACKOFF_MAX = 0.25

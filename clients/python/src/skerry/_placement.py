@@ -25,6 +25,7 @@ Response = TypeVar(
 class Placement:
     def __init__(self, addresses: list[str], transport: Transport) -> None:
         self.cluster_id = 0
+        self.cluster_version = 0
         self.last_problem = "no member has responded"
         self._configured = addresses
         self._addresses = list(addresses)
@@ -58,6 +59,7 @@ class Placement:
         request = kv_pb2.GetClusterInfoRequest()
         info = await self._call("GetClusterInfo", request, kv_pb2.GetClusterInfoResponse, deadline)
         self.cluster_id = info.cluster_id
+        self.cluster_version = info.cluster_version.active
         version = (info.member_list.generation, info.member_list.version)
         if version < self._list_version:
             return

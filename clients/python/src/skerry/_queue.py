@@ -11,6 +11,7 @@ from typing import Literal, TypeAlias
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_delay_ms, to_seconds, to_whole_number
+from skerry._commit import Commit
 from skerry._consumer import Consumer, Delivery, Message, describe_failure, reject_generator
 from skerry._errors import SkerryError, invalid_argument
 from skerry._gateway import Gateway
@@ -35,14 +36,17 @@ class BaseQueue:
         request = pb.EnqueueRequest(
             keyspace=self._gateway.cluster.keyspace,
             messages=[to_message(self._gateway, self, value, delay) for value in values],
-            idempotency_key=str(uuid.uuid4()),
         )
-        seconds = min(self._gateway.to_timeout(timeout), limits.ATOMIC_TIMEOUT_MAX)
+        deadline = now() + min(self._gateway.to_timeout(timeout), limits.ATOMIC_TIMEOUT_MAX)
         if request.ByteSize() > limits.MESSAGE_BYTES_MAX:
             message = f"the messages of one call can have at most {limits.MESSAGE_BYTES_MAX} bytes: enqueue fewer"
             raise invalid_argument("values", "BATCH_TOO_LARGE", message)
         if not request.messages:
             return []
+        commit = Commit(self._gateway, pb.WriteRequest(), request.messages)
+        if await commit.send(deadline) is not None:
+            return commit.message_ids
+        request.idempotency_key, seconds = str(uuid.uuid4()), deadline - now()
         return list((await self._gateway.call("Enqueue", request, pb.EnqueueResponse, seconds, is_write=True)).ids)
 
     async def _count(self, timeout: Duration | None) -> int:

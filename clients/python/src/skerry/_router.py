@@ -1,18 +1,22 @@
-"""Runs an operation on one key: it chooses the store, learns from failures, and retries."""
+"""Runs an operation on one shard: it chooses the store, learns from failures, and retries."""
 
 import asyncio
+from collections.abc import Sequence
 
 from skerry import _limits as limits
 from skerry._cluster import Cluster
 from skerry._errors import SkerryError, closed_error, final_error, timeout_error
 from skerry._keys import hash_prefix
 from skerry._load import shed_error
-from skerry._proto.kv_pb2 import BatchResult, WriteCommand
+from skerry._proto.kv_pb2 import BatchResult, Check, WriteCommand
 from skerry._retry import RULES, Failure, classify
 from skerry._routes import Shard
 from skerry._runtime import Process, back_off, now
 from skerry._session import Session
 from skerry._store import Store
+
+FENCE_REVISION = 2**53 - 2
+"""A revision that no entry has."""
 
 
 class Retries:
@@ -36,8 +40,14 @@ class Router:
         self._allocation: asyncio.Task[None] | None = None
         self._queued_bytes = 0
 
-    async def execute(self, key: bytes, write: WriteCommand | None, size: int, timeout: float) -> BatchResult:
-        """Applies a write to the key, or without one reads the key. `size` is that of the written value."""
+    async def execute(
+        self, key: bytes, write: WriteCommand | None, size: int, timeout: float, atomic_keys: Sequence[bytes] = ()
+    ) -> BatchResult:
+        """Applies a write to the key, or without one reads the key. `size` is that of the written value.
+
+        `atomic_keys` has all keys of an atomic write. Its result is empty if it was not applied and never
+        will be, although no check is known to have failed. That happens if the keys are in several shards.
+        """
         cluster, session = self._cluster, self._session
         deadline = now() + timeout
         if not cluster.is_open or cluster.tasks.loop is not asyncio.get_running_loop() or Process.is_forked:
@@ -48,13 +58,20 @@ class Router:
             raise SkerryError("CLIENT_OVERLOADED", message, retryable=True)
         sort_key = hash_prefix(key) + key if cluster.is_hashed else key
         state, admitted_at = _FIRST_ATTEMPT, None
-        sequence, numbered_at = 0, 0.0
+        sequence, numbered_at, is_fence = 0, 0.0, False
         self._queued_bytes += size
         try:
             if write is not None and session.id == 0:
                 await self._open_session(deadline)
             while True:
                 shard = cluster.routes.find(sort_key)
+                if atomic_keys and shard is not None and not self._can_send(atomic_keys, shard, state):
+                    if not state.may_be_applied:
+                        return BatchResult()
+                    # A fence has the sequence of the write and always fails. The shard returns the result of
+                    # the write, or else records that it must never be applied.
+                    write = WriteCommand(checks=[Check(key=key, revision=FENCE_REVISION)])
+                    atomic_keys, is_fence = (), True
                 store = None if shard is None else cluster.stores.get(shard.leader)
                 if shard is not None and (store is None or store.problem is not None):
                     store = self._choose_store(shard, state.attempts)
@@ -80,9 +97,9 @@ class Router:
                     if not isinstance(outcome, Failure) and outcome.HasField("get" if write is None else "write"):
                         if shard.leader == 0:
                             shard.leader = store.id
-                        return outcome
+                        return BatchResult() if is_fence and not outcome.write.applied else outcome
                     state, admitted_at = Retries() if state is _FIRST_ATTEMPT else state, None
-                    failure = _record_failure(outcome, state, is_write=write is not None)
+                    failure = _record_failure(outcome, state, is_write=write is not None, can_fence=bool(atomic_keys))
                     if not state.may_be_applied:
                         # The next attempt may go to a shard whose acked_below has passed this sequence.
                         session.finish(sequence)
@@ -104,6 +121,13 @@ class Router:
             self._queued_bytes -= size
             if sequence:
                 session.finish(sequence)
+
+    def _can_send(self, keys: Sequence[bytes], shard: Shard, state: Retries) -> bool:
+        # A shard also reports an expired session if an attempt has failed a check that would now pass.
+        if state.may_be_applied and state.failure is not None and state.failure.kind == "session_expired":
+            return False
+        is_hashed = self._cluster.is_hashed
+        return all(key == keys[0] or shard.contains(hash_prefix(key) + key if is_hashed else key) for key in keys)
 
     def _stamp(self, write: WriteCommand, shard: Shard, sequence: int, numbered_at: float, is_retry: bool) -> None:
         write.session_id = self._session.id
@@ -189,7 +213,7 @@ class Router:
                 shard.learn_leader(reply.undetermined.leader_store_id, shard.term)
 
 
-def _record_failure(outcome: BatchResult | Failure, state: Retries, is_write: bool) -> Failure:
+def _record_failure(outcome: BatchResult | Failure, state: Retries, is_write: bool, can_fence: bool) -> Failure:
     """Raises the failure if it is final."""
     failure = state.failure = outcome if isinstance(outcome, Failure) else classify(outcome.error)
     rule = RULES[failure.kind]
@@ -198,6 +222,6 @@ def _record_failure(outcome: BatchResult | Failure, state: Retries, is_write: bo
         # The shard rejected the only attempt with this sequence, so the write can take a new one.
         return failure
     state.may_be_applied |= is_write and rule.may_be_applied
-    if rule.action == "fail":
+    if rule.action == "fail" and not (can_fence and failure.kind == "session_expired"):
         raise failure.to_error()
     return failure

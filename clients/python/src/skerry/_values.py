@@ -94,6 +94,13 @@ def entry_from_row(raw_key: bytes, row: bytes) -> Entry:
     raise SkerryError("INTERNAL", f"a store sent a row with the unknown layout {row[0]}: upgrade the client")
 
 
+def message_from_row(raw_key: bytes, row: bytes) -> gateway_pb2.Entry:
+    entry = entry_from_row(raw_key, row)
+    return gateway_pb2.Entry(
+        key=raw_key, value=entry._data, tag=entry._tag, revision=entry.revision, expires_at_ms=entry._expires_at_ms
+    )
+
+
 def entry_from_message(entry: gateway_pb2.Entry, has_value: bool = True) -> Entry:
     result = Entry(entry.key, entry.value, entry.tag, entry.revision, entry.expires_at_ms)
     if not has_value:

@@ -1,0 +1,140 @@
+package skerry
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"skerry/internal/pb/gatewaypb"
+	"skerry/internal/pb/kvpb"
+)
+
+var lostOutcome = &kvpb.Error{Detail: &kvpb.Error_Undetermined{Undetermined: &kvpb.Undetermined{}}}
+
+// find responds to a get with the number 1.
+func (op fakeOp) find(revision byte) {
+	row := []byte{1, byte(TagJSON), 0, 0, 0, 0, 0, 0, 0, revision, '1'}
+	op.respond(&kvpb.BatchResult{Result: &kvpb.BatchResult_Get{Get: &kvpb.ValueResult{Row: row}}})
+}
+
+func (op fakeOp) failCheck() {
+	op.respond(&kvpb.BatchResult{Result: &kvpb.BatchResult_Write{Write: &kvpb.WriteResult{FailedChecks: []uint32{0}}}})
+}
+
+func (call fakeCall) reply(t *testing.T, response any) {
+	check(t, call.SendMsg(response))
+	call.end <- nil
+}
+
+func startClusterWithTickets(t *testing.T) (*fakeCluster, *Client) {
+	cluster := startFakeCluster(t)
+	cluster.placementHook.Store(new(func(method string, stream grpc.ServerStream) bool {
+		info := &kvpb.GetClusterInfoResponse{ClusterId: 9, ClusterVersion: &kvpb.ClusterVersion{Active: ticketVersion}}
+		return method == "GetClusterInfo" && stream.SendMsg(info) == nil
+	}))
+	db := cluster.connect(Config{})
+	db.requestTicketSession()
+	eventually(t, func() bool { return db.tickets.id.Load() != 0 })
+	return cluster, db
+}
+
+func startAtomic(t *testing.T, write *Atomic) <-chan AtomicResult {
+	result := make(chan AtomicResult, 1)
+	go func() { result <- must(write.Commit(t.Context())) }()
+	return result
+}
+
+func TestFenceSettlesAnUnknownOutcome(t *testing.T) {
+	for _, isSplit := range []bool{true, false} {
+		for _, wasApplied := range []bool{true, false} {
+			cluster, db := startClusterWithTickets(t)
+			result := startAtomic(t, db.Atomic().Put("a", 1).Put("k", 1))
+			first := cluster.nextOp()
+			if isSplit {
+				cluster.push(db, fakeRoute(1, 2, "", "f", 1, 1), fakeRoute(3, 2, "f", "m", 1, 1))
+			}
+			if first.fail(lostOutcome); !isSplit {
+				cluster.nextOp().fail(&kvpb.Error{Detail: &kvpb.Error_SessionExpired{SessionExpired: &kvpb.SessionExpired{}}})
+			}
+			fence := cluster.nextOp()
+			sent := fence.GetWrite()
+			expect(t, []any{sent.Sequence, sent.Retry, len(sent.Mutations), sent.Checks[0].Revision}, []any{first.GetWrite().Sequence, true, 0, uint64(fenceRevision)})
+			if wasApplied {
+				fence.succeed()
+			} else {
+				fence.failCheck()
+				cluster.nextCall(new(gatewaypb.WriteRequest)).reply(t, &gatewaypb.WriteResponse{Applied: true, Revision: 7})
+			}
+			expect(t, receive(t, result).Revision, 7)
+		}
+	}
+}
+
+func TestTicketIsReplacedByARecordOnlyIfNothingWasApplied(t *testing.T) {
+	cluster, db := startClusterWithTickets(t)
+	write, expired := db.Atomic().Put("a", 1).Increment("z", 1), gatewayStatus(ErrFailedPrecondition, map[string]string{"reason": ticketExpired})
+	var first, second gatewaypb.WriteRequest
+	failure := startCommit(t.Context(), write)
+	cluster.nextCall(&first).end <- errBroken
+	cluster.nextCall(&second).end <- expired
+	expect(t, []any{string(first.Ticket.Key), first.IdempotencyKey, proto.Equal(&first, &second)}, []any{"z", "", true})
+	expectError(t, receive(t, failure), ErrUndetermined)
+
+	result := startAtomic(t, write)
+	cluster.nextCall(&first).end <- expired
+	cluster.nextCall(&second).reply(t, &gatewaypb.WriteResponse{Applied: true})
+	expect(t, []uint64{first.Ticket.Sequence, first.Ticket.AckedBelow}, []uint64{2, 2})
+	expect(t, second.Ticket == nil && second.IdempotencyKey != "" && receive(t, result).Applied, true)
+}
+
+func TestWriterThatHasLostUsesTheGateway(t *testing.T) {
+	cluster, db := startClusterWithTickets(t)
+	write := db.Atomic().Check("a", 5).Put("a", 1)
+	result := startAtomic(t, write)
+	cluster.nextOp().failCheck()
+	expect(t, receive(t, result).FailedChecks, []int{0})
+	result = startAtomic(t, write)
+	cluster.nextCall(new(gatewaypb.WriteRequest)).reply(t, &gatewaypb.WriteResponse{Applied: true})
+	expect(t, receive(t, result).Applied, true)
+	for key := range contendedKeysMax + 1 {
+		db.contended.add([]byte(strconv.Itoa(key)))
+	}
+	expect(t, len(db.contended.until) <= contendedKeysMax, true)
+}
+
+func TestUpdateMovesToAGatewayAfterAConflict(t *testing.T) {
+	cluster, db := startClusterWithTickets(t)
+	result := start(func() error { _, err := Update(t.Context(), db, "a", addOne); return err })
+	cluster.nextOp().find(5)
+	op := cluster.nextOp()
+	expect(t, []any{op.GetWrite().Checks[0].Revision, string(op.GetWrite().Mutations[0].GetSet())}, []any{uint64(5), "2"})
+	op.failCheck()
+	call, _ := cluster.nextTransaction()
+	issued := call.nextRequest(t).Ticket
+	call.end <- errBroken
+	var request gatewaypb.ResolveTransactionRequest
+	cluster.nextCall(&request).reply(t, &gatewaypb.ResolveTransactionResponse{})
+	expect(t, issued != nil && proto.Equal(request.Ticket, issued), true)
+
+	call, _ = cluster.nextTransaction()
+	expect(t, call.nextRequest(t).Ticket.Sequence, issued.Sequence+1)
+	call.end <- gatewayStatus(ErrFailedPrecondition, map[string]string{"reason": ticketExpired})
+	call, _ = cluster.nextTransaction()
+	expect(t, call.nextRequest(t).Ticket == nil, true)
+	call.reply(t, committedAt(9))
+	check(t, receive(t, result))
+}
+
+func TestLocalCommitWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
+	cluster, db := startClusterWithTickets(t)
+	result := start(func() error {
+		return db.Transaction(t.Context(), func(_ context.Context, tx *Tx) error { return tx.Put("a", 1) })
+	})
+	cluster.nextOp().fail(lostOutcome)
+	cluster.nextOp().fail(&kvpb.Error{Detail: &kvpb.Error_PermissionDenied{PermissionDenied: &kvpb.PermissionDenied{}}})
+	expect(t, errors.Is(receive(t, result), ErrUndetermined), true)
+}

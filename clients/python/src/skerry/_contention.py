@@ -1,0 +1,32 @@
+"""The keys whose checked writes and transactions go through a gateway, which queues them fairly."""
+
+from collections.abc import Iterable, Sequence
+
+from skerry import _limits as limits
+from skerry._proto.gateway_pb2 import Check
+from skerry._runtime import now
+
+
+class Contention:
+    def __init__(self) -> None:
+        self._until: dict[bytes, float] = {}
+        self._updates: dict[bytes, int] = {}
+
+    def has(self, key: bytes) -> bool:
+        """Whether this client has recently lost a conflict on the key."""
+        return key in self._until and now() < self._until[key]
+
+    def record_failures(self, checks: Sequence[Check], failed: Iterable[int]) -> None:
+        for at in failed:
+            # A key that is still contended returns with its next conflict.
+            if len(self._until) >= limits.CONTENDED_KEYS_MAX:
+                self._until.clear()
+            # A queue does not help a write that requires the absence of a key.
+            if checks[at].revision != 0:
+                self._until[checks[at].key] = now() + limits.CONTENDED_FOR
+
+    def count_updates(self, key: bytes, change: int) -> int:
+        """Returns the new number of calls of update() that are in progress for the key."""
+        if count := self._updates.pop(key, 0) + change:
+            self._updates[key] = count
+        return count

@@ -1,0 +1,62 @@
+"""Numbers the commits that gateways make for this client. See "Tickets" in docs/internals/protocol.md.
+
+They can take long, so in the session of the direct writes they would hold back the watermarks.
+"""
+
+import asyncio
+import math
+import time
+from collections import OrderedDict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from skerry import _limits as limits
+from skerry._cluster import Cluster
+from skerry._proto.gateway_pb2 import Ticket
+from skerry._runtime import now, wait_until
+
+_TICKET_VERSION = 11
+TICKET_EXPIRED = "TICKET_EXPIRED"
+
+
+class Tickets:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._session_id = self._last_sequence = 0
+        self._outstanding: OrderedDict[int, None] = OrderedDict()
+        self._allocation: asyncio.Task[None] | None = None
+        # Only the first commits wait for the session.
+        self._wait_deadline = math.inf
+
+    @asynccontextmanager
+    async def issued(self, key: bytes | None, deadline: float) -> AsyncIterator[Ticket | None]:
+        """Yields None without a key, or if the cluster is too old or placement is unavailable."""
+        if key is None or not (self._session_id or await self._open_session(deadline)):
+            yield None
+            return
+        sequence = self._last_sequence = self._last_sequence + 1
+        self._outstanding[sequence] = None
+        try:
+            yield Ticket(
+                session_id=self._session_id,
+                sequence=sequence,
+                acked_below=next(iter(self._outstanding)),
+                key=key,
+                issued_at_ms=int(time.time() * 1000),
+            )
+        finally:
+            del self._outstanding[sequence]
+
+    async def _open_session(self, deadline: float) -> bool:
+        placement = self._cluster.placement
+
+        async def allocate() -> None:
+            self._session_id = await placement.allocate_session(now() + limits.TIMEOUT_DEFAULT)
+
+        if placement.cluster_version < _TICKET_VERSION:
+            return False
+        if self._allocation is None or self._allocation.done():
+            self._allocation = self._cluster.tasks.spawn(allocate())
+        self._wait_deadline = min(self._wait_deadline, now() + limits.TICKET_WAIT_MAX)
+        await wait_until(min(deadline, self._wait_deadline), self._allocation)
+        return self._session_id != 0
