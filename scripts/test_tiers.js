@@ -22,6 +22,7 @@ export const nightlyParts = {
       'compat/migration.',
       'compat/mirror.',
       'compat/older_clients.',
+      'compat/client_histories.',
       'compat/consumers.',
       'compat/older_upgrades.',
       'compat/placement_recovery.',
@@ -60,7 +61,7 @@ export const nightlyParts = {
   },
   contract: {
     subject: 'the guarantees of all clients and frontends, with TLS and without',
-    files: ['contract/', 'clients/bank.', 'clients/mixed.'],
+    files: ['contract/', 'clients/bank.', 'clients/histories.', 'clients/mixed.'],
   },
   embedded: {
     subject: 'the embedded database: its host process, takeovers, power cuts and growth',

@@ -67,6 +67,17 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
       readonly value: string;
       readonly queue: string;
     }
+  /**
+   * In one transaction, reads the texts of `keys`, appends `value` to the first `writes` of them, and counts
+   * the prefix `key` if there is one. It responds with the `values` that it has read.
+   */
+  | {
+      readonly op: 'lists';
+      readonly keys: readonly string[];
+      readonly writes: number;
+      readonly value: string;
+      readonly key?: string;
+    }
   /** The key is the name of a queue. */
   | { readonly op: 'enqueue'; readonly key: string; readonly value: string }
   /**
@@ -367,6 +378,13 @@ export class JavaScriptWorker extends LocalWorker {
         }, options);
         return { value: appended };
       }
+      case 'lists':
+        return kv.transaction(async (tx) => {
+          const entries = await tx.getMany<string>(request.keys);
+          for (const { key, value } of entries.slice(0, request.writes)) tx.set(key, (value ?? '') + request.value);
+          if (request.key !== undefined) await tx.count({ prefix: request.key });
+          return { values: entries.map(({ value }) => value ?? '') };
+        }, options);
       case 'transfer':
         await kv.transaction(async (tx) => {
           const accounts = await tx.getMany<number>(request.keys);

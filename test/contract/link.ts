@@ -35,6 +35,15 @@ export class Link {
     for (const [socket, { source }] of this.#routes) if (source === resetSource) socket.resetAndDestroy();
   }
 
+  /** Holds back the requests or the responses on the connections of one source, until they are reset. */
+  stall(stalledSource: number, direction: 'requests' | 'responses'): void {
+    for (const [socket, { source }] of this.#routes) {
+      if (source !== stalledSource) continue;
+      if (direction === 'requests') socket.unpipe();
+      else socket.cork();
+    }
+  }
+
   close(): void {
     this.route(() => null);
     this.#server.close();
