@@ -138,3 +138,11 @@ func TestLocalCommitWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 	cluster.nextOp().fail(&kvpb.Error{Detail: &kvpb.Error_PermissionDenied{PermissionDenied: &kvpb.PermissionDenied{}}})
 	expect(t, errors.Is(receive(t, result), ErrUndetermined), true)
 }
+
+func TestUpdateDoesNotWaitLongForAStalledOne(t *testing.T) {
+	var keys contendedKeys
+	end := keys.beginLocal(t.Context(), []byte("a"))
+	expect(t, keys.beginLocal(t.Context(), []byte("a")) == nil, true)
+	end()
+	expect(t, keys.beginLocal(t.Context(), []byte("a")) != nil, true)
+}

@@ -1,6 +1,7 @@
 package skerry
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 type contendedKeys struct {
 	mutex sync.Mutex
 	until map[string]time.Time
+	// updating has the keys of local updates, each with a channel that is closed at its end.
+	updating sync.Map
 }
 
 func (k *contendedKeys) recordFailures(checks []*gatewaypb.Check, failed []uint32) {
@@ -38,4 +41,24 @@ func (k *contendedKeys) has(key []byte) bool {
 	defer k.mutex.Unlock()
 	until, isKnown := k.until[string(key)]
 	return isKnown && time.Now().Before(until)
+}
+
+// beginLocal returns nil if a transaction with this declared key should begin at a gateway. An update waits briefly
+// for a local one of its key, because a chance meeting of two is not worth a stream.
+func (k *contendedKeys) beginLocal(ctx context.Context, key []byte) (end func()) {
+	if key == nil {
+		return func() {}
+	}
+	done := make(chan struct{})
+	for hasWaited := false; !k.has(key); hasWaited = true {
+		other, isTaken := k.updating.LoadOrStore(string(key), done)
+		if !isTaken {
+			return func() { k.updating.Delete(string(key)); close(done) }
+		}
+		if hasWaited {
+			break
+		}
+		sleep(ctx, other.(chan struct{}), localUpdateWaitMax)
+	}
+	return nil
 }

@@ -134,6 +134,9 @@ const (
 	atomicRetryMax = 30 * time.Minute
 	// localReadsMax bounds the keys that a transaction reads without a gateway, each in a request of its own.
 	localReadsMax = 64
+	// Up to localUpdatesMax updates of a key take turns in the client, and wait at most localUpdateWaitMax.
+	localUpdatesMax    = 2
+	localUpdateWaitMax = 250 * time.Millisecond
 	// A key counts as contended for longer than a gateway remembers the loss of a writer.
 	contendedFor     = 2 * time.Second
 	contendedKeysMax = 4096

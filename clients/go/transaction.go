@@ -64,12 +64,12 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	defer cancelRetries()
 	defer context.AfterFunc(c.ctx, cancel)()
 	t := &transaction{client: c, body: body, declared: declared}
-	isContended := false
+	updates := 0
 	if declared != nil {
-		isContended = c.updates.add(declared, 1) > 1
+		updates = c.updates.add(declared, 1)
 		defer c.updates.add(declared, -1)
 	}
-	if !isContended && !c.contended.has(declared) && ctx.Err() == nil && c.ctx.Err() == nil {
+	if updates <= localUpdatesMax && ctx.Err() == nil && c.ctx.Err() == nil {
 		err := t.endAtDeadline(t.runLocally(ctx))
 		if err == nil {
 			return Revision(t.revision), t.result
@@ -82,7 +82,7 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	run := func(target *store, conn *connection, leaveGate func(bool)) error {
 		return t.endAtDeadline(t.runAt(ctx, target, conn, leaveGate))
 	}
-	if e, _ := c.failOverGated(ctx, isContended, run); e != nil {
+	if e, _ := c.failOverGated(ctx, updates > 1, run); e != nil {
 		e.MayBeApplied = false
 		return 0, e
 	}
@@ -123,6 +123,11 @@ func (t *transaction) open(ctx context.Context, target *store, conn *connection)
 
 // runLocally is like runAt, but begins with a local attempt.
 func (t *transaction) runLocally(ctx context.Context) (err error) {
+	end := t.client.contended.beginLocal(ctx, t.declared)
+	if end == nil {
+		return conflictError()
+	}
+	defer end()
 	ctx, closeStream := context.WithCancel(ctx)
 	defer closeStream()
 	local := &localAttempt{client: t.client, ctx: ctx, results: map[string]*gatewaypb.GetResponse{}, writes: new(gatewaypb.TransactionRequest)}

@@ -294,12 +294,16 @@ class AsyncClient:
     ) -> tuple[Any, int]:
         """Like update(), and also returns the revision of the write."""
 
-        async def body(tx: AsyncTransaction) -> Any:
-            value = change(tx._get_old_value())
-            return tx._replace(key, await value if inspect.isawaitable(value) else value, ttl, keep_expiry, lease)
+        async def replace_later(tx: AsyncTransaction, value: Awaitable[Any]) -> Any:
+            return tx._replace(key, await value, ttl, keep_expiry, lease)
+
+        def body(tx: AsyncTransaction) -> Any:
+            if inspect.isawaitable(value := change(tx._get_old_value())):
+                return replace_later(tx, value)
+            return tx._replace(key, value, ttl, keep_expiry, lease)
 
         run = self._begin_update(key, change, timeout)
-        return await run_transaction(run, body), run.revision
+        return await run_transaction(run, body, is_update=True), run.revision
 
     def _begin_update(self, key: Key, change: object, timeout: Duration | None) -> Run:
         check_function(change, "change")

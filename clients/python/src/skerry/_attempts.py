@@ -114,7 +114,7 @@ class Attempt:
             try:
                 if (response := await local.serve(request, list(self._unsent))) is not None:
                     return response
-                self.server, _ = await self._open_stream()
+                self.server, _ = await self.gateway.cluster.tasks.run(self._open_stream())
                 await local.repeat_reads(self.server)
             except SkerryError as error:
                 if error.may_be_applied and isinstance(self.server, LocalAttempt):
@@ -175,7 +175,7 @@ class Run:
         self._id = ""
         self._last: Attempt | None = None
         self._counted: list[bytes] = []
-        self._needs_record = self._is_closed = False
+        self._needs_record = self._is_closed = self._is_local_update = False
 
     @property
     def is_open(self) -> bool:
@@ -188,7 +188,7 @@ class Run:
             server, first = last.server, last.next
         else:
             await self.gateway.cluster.open(self.deadline)
-            if last is None and not self._count_update():
+            if last is None and await self._begin_locally():
                 server = LocalAttempt(self.gateway, self.deadline)
                 first = pb.TransactionAttempt(results=await server.read(self._keys))
             else:
@@ -198,11 +198,14 @@ class Run:
         self._last = Attempt(self, server, reads, first)
         return self._last
 
-    def _count_update(self) -> bool:
-        """Returns whether this is an update that must queue for its key."""
-        self._counted, contention = self._keys, self.gateway.contention
-        counts = [contention.count_updates(key, 1) for key in self._keys]
-        return max(counts, default=0) > 1 or any(map(contention.has, self._keys))
+    async def _begin_locally(self) -> bool:
+        """Returns false for an update that must queue for its key."""
+        if not self._keys:
+            return True
+        self._counted, (key,), contention = self._keys, self._keys, self.gateway.contention
+        if contention.count_updates(key, 1) <= limits.LOCAL_UPDATES_MAX:
+            self._is_local_update = await contention.begin_local(key, self.deadline)
+        return self._is_local_update
 
     async def open_stream(self) -> tuple[_Stream, pb.TransactionAttempt]:
         """The function runs outside the gate, because it may take long or make calls of its own."""
@@ -255,6 +258,9 @@ class Run:
             raise closed_error()
         if now() >= self.deadline and attempt.failure is None:
             raise callback_timeout_error()
+        # The router itself fails its calls when the client closes, which saves a task.
+        if isinstance(attempt.server, LocalAttempt) and self._keys:
+            return await self._finish(attempt, has_raised)
         is_write = attempt.has_written and not has_raised
         return await self.gateway.cluster.tasks.run(self._finish(attempt, has_raised), is_write)
 
@@ -266,7 +272,7 @@ class Run:
             revision = await write_leased(attempt.leases, self.deadline, lambda: self._commit(attempt), _or_zero)
             is_final, self.revision = revision is not None, revision or 0
         if is_final:
-            if isinstance(stream := attempt.server, Duplex):
+            if isinstance(stream := attempt.server, Duplex) and not self.gateway.cluster.tasks.is_closed:
                 self.stream, tasks = None, self.gateway.cluster.tasks
                 ending = tasks.spawn(stream.finish(now() + limits.LOCK_RELEASE_TIMEOUT))
                 ending.add_done_callback(lambda _: stream.close())
@@ -322,6 +328,8 @@ class Run:
             self._last.is_ended = True
         for key in self._counted:
             self.gateway.contention.count_updates(key, -1)
+            if self._is_local_update:
+                self.gateway.contention.end_local(key)
         self._counted, self._is_closed = [], True
         self._close_stream()
 

@@ -1,16 +1,18 @@
 """The keys whose checked writes and transactions go through a gateway, which queues them fairly."""
 
+import asyncio
 from collections.abc import Iterable, Sequence
 
 from skerry import _limits as limits
 from skerry._proto.gateway_pb2 import Check
-from skerry._runtime import now
+from skerry._runtime import now, wait_until
 
 
 class Contention:
     def __init__(self) -> None:
         self._until: dict[bytes, float] = {}
         self._updates: dict[bytes, int] = {}
+        self._local: dict[bytes, asyncio.Future[None]] = {}
 
     def has(self, key: bytes) -> bool:
         """Whether this client has recently lost a conflict on the key."""
@@ -30,3 +32,18 @@ class Contention:
         if count := self._updates.pop(key, 0) + change:
             self._updates[key] = count
         return count
+
+    async def begin_local(self, key: bytes, deadline: float) -> bool:
+        """Returns whether an update may begin locally, in which case end_local() must follow.
+
+        It waits briefly for a local one of its key, because a chance meeting of two is not worth a stream.
+        """
+        if key in self._local and not self.has(key):
+            await wait_until(min(deadline, now() + limits.LOCAL_UPDATE_WAIT_MAX), self._local[key])
+        if key in self._local or self.has(key):
+            return False
+        self._local[key] = asyncio.get_running_loop().create_future()
+        return True
+
+    def end_local(self, key: bytes) -> None:
+        self._local.pop(key).set_result(None)

@@ -39,6 +39,9 @@ TIMEOUT_MAX = 24 * 3600.0
 ATOMIC_TIMEOUT_MAX = 1800.0
 # The keys that a transaction reads without a gateway, each in a request of its own.
 LOCAL_READS_MAX = 64
+# This many updates of a key take turns in the client, and wait at most this long.
+LOCAL_UPDATES_MAX = 2
+LOCAL_UPDATE_WAIT_MAX = 0.25
 # A key counts as contended for longer than a gateway remembers the loss of a writer.
 CONTENDED_FOR = 2.0
 CONTENDED_KEYS_MAX = 4096

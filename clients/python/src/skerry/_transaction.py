@@ -145,11 +145,11 @@ class AsyncTransaction(BaseTransaction):
         return await self._count(to_range(prefix, start, end, full_scan))
 
 
-async def run_transaction(run: Run, body: Callable[[AsyncTransaction], Any]) -> Any:
+async def run_transaction(run: Run, body: Callable[[AsyncTransaction], Any], is_update: bool = False) -> Any:
     with closing(run):
         while True:
             attempt = await run.begin_attempt()
-            function = await _run_function(run, attempt, body)
+            function = await (_run_change if is_update else _run_function)(run, attempt, body)
             try:
                 result = function.result()
             except Exception:
@@ -163,7 +163,22 @@ async def run_transaction(run: Run, body: Callable[[AsyncTransaction], Any]) -> 
                     return result
 
 
-async def _run_function(run: Run, attempt: Attempt, body: Callable[[AsyncTransaction], Any]) -> asyncio.Task[Any]:
+async def _run_change(run: Run, attempt: Attempt, body: Callable[[AsyncTransaction], Any]) -> asyncio.Future[Any]:
+    """The function of update() makes no calls of its transaction, so it needs a task only if it is async."""
+    outcome = asyncio.get_running_loop().create_future()
+    try:
+        with attempt.reads.running():
+            result = body(AsyncTransaction(attempt))
+    except Exception as error:
+        outcome.set_exception(error)
+        return outcome
+    if inspect.isawaitable(result):
+        return await _run_function(run, attempt, lambda _: result)
+    outcome.set_result(result)
+    return outcome
+
+
+async def _run_function(run: Run, attempt: Attempt, body: Callable[[AsyncTransaction], Any]) -> asyncio.Future[Any]:
     """Returns the finished task of the function, or cancels it at the deadline and when the client closes."""
 
     async def call() -> Any:

@@ -53,8 +53,8 @@ function checking(client: Kv<number>, { thinkMs = 0, alsoSets = '' } = {}): Atte
 
 let lastWrite = 0;
 
-/** Reads directly and writes through the gateway with an idempotency key, as the Go and Python clients do. */
-function throughGateway(reader: Kv<number>, peer: 'go' | 'python'): Attempt {
+/** Reads directly and writes through the gateway as the Go and Python clients do under contention. */
+function throughGateway(reader: Kv<number>, peer: 'go' | 'python', hasTickets = false): Attempt {
   const grpc = {
     metadata: new Metadata(),
     getAuthContext: () => ({}),
@@ -64,9 +64,10 @@ function throughGateway(reader: Kv<number>, peer: 'go' | 'python'): Attempt {
   return async (name) => {
     const { value, revision } = await reader.get(name);
     const key = Buffer.from(name);
+    const ticket = { sessionId: 2 ** 51, sequence: ++lastWrite, key, issuedAtMs: Math.floor(runtime.wallMs()) };
     const request = WriteRequest.create({
       keyspace: connection.keyspace,
-      idempotencyKey: `write ${++lastWrite}`,
+      ...(hasTickets ? { ticket } : { idempotencyKey: `write ${lastWrite}` }),
       checks: [{ key, revision: revisionNumber(revision) }],
       mutations: [{ key, tag: 1, op: { $case: 'put', value: Buffer.from(String((value ?? 0) + 1)) } }],
     });
@@ -101,6 +102,10 @@ const cases: readonly (readonly [string, readonly Attempt[], string?])[] = [
   [
     'update() and two callers of the gateway',
     [updating(kv), throughGateway(other, 'go'), throughGateway(third, 'python')],
+  ],
+  [
+    'update() and two callers with tickets',
+    [updating(kv), throughGateway(other, 'go', true), throughGateway(third, 'python', true)],
   ],
   ['atomic() and update() in one client', [updating(kv), checking(kv)]],
   ['atomic() across shards and update()', [updating(kv), checking(other, { alsoSets: 'z' })]],
