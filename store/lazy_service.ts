@@ -23,15 +23,11 @@ export class LazyService {
   #loaded: LoadedService | null = null;
   #isClosed = false;
 
-  constructor(
-    { definition, bounds }: Omit<GrpcService, 'implementation'>,
-    load: () => Promise<LoadedService>,
-    logger: Logger,
-  ) {
+  constructor(description: Omit<GrpcService, 'implementation'>, load: () => Promise<LoadedService>, logger: Logger) {
     this.#load = load;
     this.#logger = logger;
-    const handlers = Object.keys(definition).map((method) => [method, this.#createHandler(method)]);
-    this.service = { definition, bounds, implementation: Object.fromEntries(handlers) as UntypedServiceImplementation };
+    const handlers = Object.keys(description.definition).map((method) => [method, this.#createHandler(method)]);
+    this.service = { ...description, implementation: Object.fromEntries(handlers) as UntypedServiceImplementation };
   }
 
   async close(): Promise<void> {

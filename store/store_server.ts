@@ -35,7 +35,7 @@ import { debugService } from './debug_service.js';
 import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
 import type { ConnectOptions } from '../src/frontends/gateway/index.js';
 import type { Admit, OpenStreams } from '../src/frontends/shared/index.js';
-import { gatewayRequestBounds } from '../src/net/transport/limits.js';
+import { gatewayDirectMethods, gatewayRequestBounds } from '../src/net/transport/limits.js';
 import { GatewayService } from '../src/gen/skerry/gateway/v1/gateway.js';
 import { LazyService, type LoadedService } from './lazy_service.js';
 import type { RedisServer } from '../src/frontends/redis/index.js';
@@ -311,7 +311,7 @@ export class StoreServer {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: this.#tls !== null,
     };
-    const gateway = { definition: GatewayService, bounds: gatewayRequestBounds };
+    const gateway = { definition: GatewayService, bounds: gatewayRequestBounds, directMethods: gatewayDirectMethods };
     this.#gateway = new LazyService(gateway, () => this.#loadGateway(store, streams), logger);
     return [
       kvGrpcService(store.kv),

@@ -47,8 +47,19 @@ const requestFields: ReadonlyMap<string, string> = new Map([
 ]);
 const optionNames = new RegExp(`\\b(?:${[...requestFields.keys()].join('|')})\\b(?: \\(--full-scan\\))?`, 'g');
 
+/** An overloaded store refuses most of its calls, all with the same error. */
+let lastRefusal: { readonly error: SkerryError; readonly status: StatusObject } | null = null;
+
 /** Converts an error to a status with google.rpc.ErrorInfo and, if a delay is known, google.rpc.RetryInfo. */
 export function toCallStatus(error: SkerryError, isWrite: boolean): StatusObject {
+  if (error.code !== 'CLIENT_OVERLOADED' || isOutcomeUnknown(error)) return buildStatus(error, isWrite);
+  if (lastRefusal?.error.message !== error.message || lastRefusal.error.details['limit'] !== error.details['limit']) {
+    lastRefusal = { error, status: buildStatus(error, false) };
+  }
+  return lastRefusal.status;
+}
+
+function buildStatus(error: SkerryError, isWrite: boolean): StatusObject {
   const mayBeApplied = isWrite && isOutcomeUnknown(error);
   const reason = mayBeApplied ? 'UNDETERMINED' : error.code;
   const code = statusCodes[reason];

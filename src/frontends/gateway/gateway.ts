@@ -1,12 +1,12 @@
-import type { EventEmitter } from 'node:events';
 import type { Writable } from 'node:stream';
-import { type handleUnaryCall, Metadata } from '@grpc/grpc-js';
+import { Metadata, type sendUnaryData } from '@grpc/grpc-js';
 import { within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError } from '../../client/errors.js';
 import { timeoutMsDefault } from '../../client/limits.js';
 import { type GatewayServer, GatewayService } from '../../gen/skerry/gateway/v1/gateway.js';
-import { gatewayRequestBounds } from '../../net/transport/limits.js';
+import { gatewayDirectMethods, gatewayRequestBounds } from '../../net/transport/limits.js';
+import type { UnaryCall } from '../../net/transport/port/direct_calls.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';
 import { consume } from './consumer_stream.js';
@@ -27,7 +27,7 @@ import { runTransaction } from './transaction_stream.js';
 import { deleteKey, deleteRange, increment, put, write, writeAndEnqueue } from './writes.js';
 
 type Serve = (call: GatewayCall) => Promise<void>;
-type ServedCall = GrpcCall & EventEmitter & { readonly cancelled: boolean; sendMetadata(headers: Metadata): void };
+type ServedCall = Omit<UnaryCall<unknown>, 'request'>;
 
 /** The weight of a call that starts at once, because it keeps or ends earlier work, or is a long stream. */
 const unqueued = 0;
@@ -83,7 +83,12 @@ export class Gateway {
         this.#stream(grpc, (call, stream) => runTransaction(call, stream, grpc), transactionWeight),
       consume: (grpc) => this.#stream(grpc, (call, stream) => consume(call, stream, grpc)),
     };
-    this.service = { definition: GatewayService, implementation, bounds: gatewayRequestBounds };
+    this.service = {
+      definition: GatewayService,
+      implementation,
+      bounds: gatewayRequestBounds,
+      directMethods: gatewayDirectMethods,
+    };
   }
 
   /** Rejects new calls, ends the streams, and waits briefly for the unary calls. */
@@ -99,7 +104,7 @@ export class Gateway {
     kind: 'read' | 'write',
     handle: (call: GatewayCall, request: Request) => Promise<Response>,
     weight = 1,
-  ): handleUnaryCall<Request, Response> {
+  ): (grpc: UnaryCall<Request>, respond: sendUnaryData<Response>) => void {
     return (grpc, respond) =>
       this.#enter(
         grpc,

@@ -1,4 +1,3 @@
-import type { ServerUnaryCall } from '@grpc/grpc-js';
 import { mayUseSession } from '../../access/session_owner.js';
 import { authorizationKey, hashToken, parseBearerToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
@@ -10,6 +9,7 @@ import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/errors.js';
 import type { Scope } from '../../client/kv/entry.js';
 import { timeoutMsDefault, timeoutMsMax } from '../../client/limits.js';
+import type { UnaryCall } from '../../net/transport/port/direct_calls.js';
 import { getCallIdentity } from '../../net/transport/port/tls_acceptor.js';
 import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import type { KeyspacePool, PooledKeyspace } from './keyspace_pool.js';
@@ -25,10 +25,7 @@ export interface GatewayOptions {
   readonly logger: Logger;
 }
 
-export type GrpcCall = Pick<
-  ServerUnaryCall<unknown, unknown>,
-  'metadata' | 'getAuthContext' | 'getDeadline' | 'getPeer'
->;
+export type GrpcCall = Pick<UnaryCall<unknown>, 'metadata' | 'getAuthContext' | 'getDeadline' | 'getPeer'>;
 
 const anyGrant: AccessNeed = { of: 'anything', grant: 'read' };
 /** The errors of a connection to a keyspace that depend on its existence or its state. */
@@ -98,7 +95,12 @@ export class GatewayCall {
 
   /** The options for an operation of a unary call. @throws SkerryError DEADLINE_EXCEEDED */
   operationOptions(): OperationOptions & { readonly timeoutMs: number } {
-    return { timeoutMs: Math.min(this.#leftUntil(this.#operationEndMs), timeoutMsMax), signal: this.signal };
+    return { timeoutMs: this.timeoutMs(), signal: this.signal };
+  }
+
+  /** @throws SkerryError DEADLINE_EXCEEDED */
+  timeoutMs(): number {
+    return Math.min(this.#leftUntil(this.#operationEndMs), timeoutMsMax);
   }
 
   /** The same for an operation of several requests, each of which would otherwise get its own `timeoutMs`. */

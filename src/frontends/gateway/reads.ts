@@ -23,7 +23,14 @@ export async function get(call: GatewayCall, request: wire.GetRequest): Promise<
   const { client } = await call.open(request.keyspace);
   const key = asBuffer(request.key);
   call.require({ of: 'keys', grant: 'read', keys: [key] });
-  const row = await client.getEntry(key, { ...call.operationOptions(), ...toReadOptions(request) });
+  const { consistency, maxStaleness } = toReadOptions(request);
+  const timeoutMs = call.timeoutMs();
+  // The store need not call itself through a socket. Its row is valid only now, so the value is copied.
+  const own = consistency === undefined && maxStaleness === undefined ? client.getEntryNow(key) : undefined;
+  if (own === null) return { entry: undefined };
+  if (own !== undefined) return { entry: toEntry(key, { ...own, value: Buffer.from(own.value) }) };
+  // A signal would cost more than the read that it could save.
+  const row = await client.getEntry(key, { timeoutMs, consistency, maxStaleness });
   return { entry: row === null ? undefined : toEntry(key, row) };
 }
 

@@ -1,5 +1,5 @@
 import { must } from '../../base/assert.js';
-import { unboundedError } from '../../client/core/arguments.js';
+import { unboundedError, validateKey } from '../../client/core/arguments.js';
 import { invalidArgument } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
 import { toMapKey } from '../../model/encoded_key.js';
@@ -7,7 +7,7 @@ import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { counterBytes, type WriteResult } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { toWriter, writeOnce } from './idempotency.js';
-import { selectRange } from './key_selection.js';
+import { isReserved, reservedKeyError, selectRange } from './key_selection.js';
 import { requestWritesMax } from './limits.js';
 import { toEnqueueMutations } from './queues.js';
 import { acceptTicket } from './tickets.js';
@@ -72,9 +72,15 @@ export async function writeAndEnqueue(
   return { write: await write(call, request.write, request.messages) };
 }
 
-export function put(call: GatewayCall, request: wire.PutRequest): Promise<wire.PutResponse> {
+export async function put(call: GatewayCall, request: wire.PutRequest): Promise<wire.PutResponse> {
   const { value, tag, ttlMs } = request;
-  return writeKey(call, request, { op: { $case: 'put', value }, tag, ttlMs });
+  if (request.idempotencyKey !== '') return writeKey(call, request, { op: { $case: 'put', value }, tag, ttlMs });
+  const { client } = await call.open(request.keyspace);
+  const key = validateKey(request.key);
+  if (!request.reservedKeys && isReserved(key)) throw reservedKeyError('key');
+  call.check({ of: 'keys', grant: 'write', keys: [key] });
+  const options = { tag, expireInMs: ttlMs, timeoutMs: call.timeoutMs(), signal: call.signal };
+  return { revision: await client.set(key, value, options) };
 }
 
 export function deleteKey(call: GatewayCall, request: wire.DeleteRequest): Promise<wire.DeleteResponse> {

@@ -11,6 +11,12 @@ export function frameMessage(message: Buffer): Buffer {
   return bytes;
 }
 
+/** Returns the content of a chunk that is exactly one uncompressed message, and otherwise null. */
+export function unframeMessage(chunk: Buffer): Buffer | null {
+  const isWhole = chunk.length >= headerBytes && chunk[0] === 0 && chunk.readUInt32BE(1) === chunk.length - headerBytes;
+  return isWhole ? chunk.subarray(headerBytes) : null;
+}
+
 /** Splits a byte stream into gRPC messages. */
 export class MessageParser {
   readonly #bytesMax: number;

@@ -50,6 +50,8 @@ export interface RequestBounds {
 }
 /** An atomic write has up to 131,072 mutations of 12 varints, and as many checks of 6. */
 export const gatewayRequestBounds: RequestBounds = { fieldsMax: 2 * 131_072 + 16, numbersMax: 20 * 131_072 };
+/** The frequent calls of the gateway, which bypass grpc-js if they are small. */
+export const gatewayDirectMethods: readonly string[] = ['get', 'put', 'delete', 'increment', 'write'];
 /**
  * The memory for the requests of open gRPC calls, and separately for their responses, unless the server has
  * its own accounts. It holds dozens of the largest messages. Streamed messages are not counted.

@@ -349,6 +349,9 @@ export interface RunningGateway {
   readonly gateway: Gateway;
 }
 
+/** A file with its own process can make all calls go through grpc-js. */
+export const gatewayPaths = { hasDirectCalls: true };
+
 /** Serves the gateway of an in-process cluster on a real port. */
 export async function gatewayFor(
   t: Test,
@@ -359,7 +362,8 @@ export async function gatewayFor(
   const runtime = connection.runtime ?? nodeRuntime();
   const shared = { admit: () => unrestricted, streams: new OpenStreams(runtime, () => true), logger: silentLogger };
   const gateway = new Gateway({ cluster: () => connection, clusterId: 7, runtime, ...shared, ...options }, streamsMax);
-  const server = await startGrpcServer({ address: '127.0.0.1:0', services: [gateway.service], closeGraceMs: 10 });
+  const served = gatewayPaths.hasDirectCalls ? gateway.service : { ...gateway.service, directMethods: [] };
+  const server = await startGrpcServer({ address: '127.0.0.1:0', services: [served], closeGraceMs: 10 });
   t.teardown(async () => {
     await gateway.close();
     await server.close();

@@ -47,6 +47,12 @@ export class ConnectionGuard {
     });
   }
 
+  /** Handles an exception in a call that the listeners of its session do not see. */
+  fail(session: Http2Session, error: unknown): void {
+    this.#report(error);
+    realTimers.immediate(() => session.destroy());
+  }
+
   #guardEvents(emitter: EventEmitter, close: () => void): void {
     const emit = emitter.emit.bind(emitter);
     emitter.emit = (event: string | symbol, ...args: unknown[]): boolean => {

@@ -27,6 +27,7 @@ import {
   unfinishedBytesDefault,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
+import { type DirectMethod, serveDirectly } from './direct_calls.js';
 import { addHttp2Options, type CallLabeler, tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
@@ -38,6 +39,8 @@ export interface GrpcService {
   readonly definition: ServiceDefinition;
   readonly implementation: UntypedServiceImplementation;
   readonly bounds?: RequestBounds | undefined;
+  /** The unary methods whose small calls bypass grpc-js (direct_calls.ts). None may be server-only. */
+  readonly directMethods?: readonly string[] | undefined;
 }
 
 /** The accounts of incomplete messages, of the requests of open calls, and of their unread responses. */
@@ -111,14 +114,18 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
   const methods = services.flatMap(({ definition }) => Object.values(definition));
   const injected: ServerHttp2Session[] = [];
+  const guard = new ConnectionGuard(logger);
+  const direct = listDirectMethods(services);
   const isTuned = tuneSessions(server, {
-    guard: new ConnectionGuard(logger),
+    guard,
     incoming: memory.incoming,
     labelCall: options.labelCall,
     streamingPaths: new Set(methods.flatMap(({ path, responseStream }) => (responseStream ? path : []))),
     onSession: (session) => {
       injected.push(session);
-      retireBeforeResetLimit(session, runtime);
+      const onReset = retireBeforeResetLimit(session, runtime);
+      if (direct.size === 0) return;
+      serveDirectly(direct, { session, memory, onReset, onError: (error) => guard.fail(session, error) });
     },
   });
   if (!isTuned || !hasResetLimits) {
@@ -139,6 +146,15 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     return (closing ??= shutDown(server, listener, runtime, closeGraceMs));
   };
   return { port: listener.port, server, setServing, close };
+}
+
+function listDirectMethods(services: readonly GrpcService[]): Map<string, DirectMethod> {
+  const methods = services.flatMap(({ definition, implementation, directMethods = [] }) =>
+    directMethods.map(
+      (name) => ({ definition: definition[name], handle: implementation[name] }) as unknown as DirectMethod,
+    ),
+  );
+  return new Map(methods.map((method) => [method.definition.path, method]));
 }
 
 function createPortMemory(): PortMemory {

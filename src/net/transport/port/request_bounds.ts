@@ -90,6 +90,17 @@ function countFields(bytes: Buffer, fieldsMax: number): number {
   return fields;
 }
 
+/** The memory of a request that is too small to exceed a bound. @throws Error if it is malformed */
+export function estimateSmallRequest(bytes: Buffer): number {
+  return bytes.length + countFields(bytes, Infinity) * bytesPerField;
+}
+
+/** It has UNKNOWN instead of RESOURCE_EXHAUSTED, because the request may already have been applied. */
+export const droppedResponse = {
+  code: status.UNKNOWN,
+  details: 'response dropped under load; the request may have been applied',
+} as const;
+
 function busyStatus(): StatusObject {
   const metadata = { limit: 'open_requests', retryable: 'true', may_be_applied: 'false' };
   const message = 'too many large requests: try again';
@@ -141,11 +152,7 @@ export function limitOpenCalls(requests: MemoryAccount, responses: MemoryAccount
         return;
       }
       if (responses.freeBytes < 0 && this.#method.responseSerialize(response).length > smallResponseBytesMax) {
-        // UNKNOWN instead of RESOURCE_EXHAUSTED, because the request may already have been applied.
-        this.sendStatus({
-          code: status.UNKNOWN,
-          details: 'response dropped under load; the request may have been applied',
-        });
+        this.sendStatus(droppedResponse);
         return;
       }
       super.sendMessage(response, () => {

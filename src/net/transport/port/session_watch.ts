@@ -44,9 +44,10 @@ export const resetLimits: limits.ResetLimits =
 /**
  * A client ends a watch by resetting its stream. Above its limit on resets, nghttp2 fails the connection with
  * all other calls. Shortly before that, this sends a graceful GOAWAY: the open calls continue and may be
- * reset without limit, and the client makes its new calls on a new connection.
+ * reset without limit, and the client makes its new calls on a new connection. The returned function counts
+ * the reset of a stream that the listeners of the session do not see.
  */
-export function retireBeforeResetLimit(session: ServerHttp2Session, runtime: Pick<Runtime, 'nowMs'>): void {
+export function retireBeforeResetLimit(session: ServerHttp2Session, runtime: Pick<Runtime, 'nowMs'>): () => void {
   const { streamResetBurst, streamResetRate } = resetLimits;
   let allowance = streamResetBurst;
   let countedAtMs = runtime.nowMs();
@@ -70,6 +71,7 @@ export function retireBeforeResetLimit(session: ServerHttp2Session, runtime: Pic
       if (!stream.aborted && stream.state.remoteClose === 0) count();
     });
   });
+  return count;
 }
 
 /**
