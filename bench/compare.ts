@@ -1,23 +1,46 @@
 import { must } from '../src/base/assert.js';
 import { formatGoals, type Goal } from './support/load/goals.js';
 import { type LoadCase, measureInRounds, rate, summarizeCases } from './support/load/rounds.js';
-import { buildGoPrograms, type System, Systems } from './support/load/systems.js';
+import { buildGoPrograms, findPython, type Skerry, type System, Systems } from './support/load/systems.js';
 import { requireEtcd } from './support/peers/etcd_target.js';
+import { prepareCheckout } from './support/peers/revision_target.js';
 import { formatTable, showSpread } from './support/report.js';
 import { type OptionsOf, parseSelection, workload } from './support/workload.js';
 
-const operationNames = ['put', 'get'] as const;
+const plainOperations = ['put', 'get'] as const;
+const conditionalOperations = ['checked', 'update', 'transaction'] as const;
+const operationNames = [...plainOperations, ...conditionalOperations] as const;
+/** The names that the load generators have for them. */
+const loadNames = {
+  put: 'put',
+  get: 'get',
+  checked: 'checked write',
+  update: 'random update',
+  transaction: 'transfer',
+};
 const peerNames = ['etcd', 'dragonboat'] as const;
-const clientNames = ['bytes', 'json', 'go', 'gateway'] as const;
-/** The least ratios of Skerry's Go client to etcd's, with `goalCallers` callers. */
-const goClientGoals = { put: 1.5, get: 4 } as const;
-const goalCallers = 256;
+const clientNames = ['bytes', 'json', 'go', 'gateway', 'python'] as const;
+/** The least ratios of rates. The baseline is release 0.4.0, with its own clients. */
+const goalRatios = [
+  { operation: 'put', callers: 256, of: 'Skerry Go', to: 'etcd', atLeast: 1.5 },
+  { operation: 'get', callers: 256, of: 'Skerry Go', to: 'etcd', atLeast: 4 },
+  { operation: 'checked', callers: 64, of: 'Skerry Go', to: 'etcd', atLeast: 1.5 },
+  { operation: 'update', callers: 64, of: 'Skerry Go', to: 'etcd', atLeast: 1.5 },
+  { operation: 'checked', callers: 64, of: 'Skerry Python', to: 'baseline Python', atLeast: 5 },
+  { operation: 'update', callers: 64, of: 'Skerry Python', to: 'baseline Python', atLeast: 5 },
+  { operation: 'transaction', callers: 64, of: 'Skerry Go', to: 'baseline Go', atLeast: 2 },
+] as const;
 
 const specs = {
   operations: { kind: 'text', about: 'operations to measure', default: operationNames.join(',') },
-  callers: { kind: 'integers', about: 'numbers of concurrent callers', default: '1,256', max: 4_096 },
+  callers: { kind: 'integers', about: 'numbers of concurrent callers', default: '1,64,256', max: 4_096 },
   peers: { kind: 'text', about: 'systems to compare with', default: peerNames.join(',') },
-  clients: { kind: 'text', about: "Skerry's clients to measure", default: clientNames.join(',') },
+  clients: { kind: 'text', about: "Skerry's clients, which may include python", default: 'bytes,json,go,gateway' },
+  against: {
+    kind: 'text',
+    about: 'a git revision or a built checkout whose Go and Python clients to add',
+    default: '',
+  },
   uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
   quorum: { kind: 'text', about: 'also measure gets without leases', default: 'yes', among: ['yes', 'no'] },
   shards: { kind: 'integer', about: 'shards of Skerry and dragonboat', default: 64, min: 1, max: 1_024 },
@@ -42,12 +65,15 @@ interface Contender extends System {
  * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
  * and JSON values, by its Go client, and by calls of its gateway from Go. All systems run at the same time
  * and take the load in alternating rounds. It needs Go, and etcd on the PATH.
+ *
+ * The Go and Python clients and etcd also write numbers conditionally. In a checked write, each caller has its
+ * own key and knows its revision. An update changes one random key, and a transaction two.
  */
 export const run = workload('compare', specs, async (options, report) => {
   const { keys, value: valueBytes } = options;
   const operations = parseSelection('operations', options.operations, operationNames);
   await using systems = new Systems();
-  const contenders = await startContenders(systems, options, operations.includes('get'));
+  const contenders = await startContenders(systems, options, operations);
   const tables: string[] = [];
   const goals: Goal[] = [];
   let { warmup } = options;
@@ -57,7 +83,7 @@ export const run = workload('compare', specs, async (options, report) => {
       const caseName = ({ name }: Contender): string => `${operation}, ${callers} callers, ${name}`;
       const taking = contenders.filter((contender) => contender.operations.includes(operation));
       const cases = taking.map((contender): LoadCase => {
-        const load = { operation: operation + (contender.suffix ?? ''), callers, keys, valueBytes };
+        const load = { operation: loadNames[operation] + (contender.suffix ?? ''), callers, keys, valueBytes };
         return { ...contender, ...load, name: caseName(contender) };
       });
       await measureInRounds(cases, { ...options, warmup }, report);
@@ -71,10 +97,11 @@ export const run = workload('compare', specs, async (options, report) => {
       ];
       const rows = summarizeCases(report, taking.map(caseName));
       tables.push(formatTable(rows.map((row, i) => [...row, ...(ratios[i] ?? [])])));
-      const [goClient, etcd] = ['Skerry Go', 'etcd'].map((name) => taking.find((one) => one.name.startsWith(name)));
-      if (callers === goalCallers && goClient !== undefined) {
-        const to = etcd === undefined ? { needs: '--peers etcd' } : caseName(etcd);
-        goals.push({ of: caseName(goClient), to, atLeast: goClientGoals[operation] });
+      for (const goal of goalRatios.filter((one) => one.operation === operation && one.callers === callers)) {
+        const [own, other] = [goal.of, goal.to].map((name) => taking.find((one) => one.name.startsWith(name)));
+        const needs = goal.to === 'etcd' ? '--peers etcd' : '--against 742047d5';
+        const to = other === undefined ? { needs } : caseName(other);
+        if (own !== undefined) goals.push({ of: caseName(own), to, atLeast: goal.atLeast });
       }
     }
     ({ warmup } = options);
@@ -86,9 +113,11 @@ export const run = workload('compare', specs, async (options, report) => {
 async function startContenders(
   systems: Systems,
   options: OptionsOf<typeof specs>,
-  measuresGets: boolean,
+  measured: readonly string[],
 ): Promise<Contender[]> {
   const { shards } = options;
+  const measuresGets = measured.includes('get');
+  const baseline = options.against === '' ? null : prepareCheckout(options.against);
   const peers = parseSelection('peers', options.peers, peerNames);
   const clients = parseSelection('clients', options.clients, clientNames);
   if (peers.includes('etcd')) await requireEtcd();
@@ -96,7 +125,25 @@ async function startContenders(
   else if (peers.length > 0 || clients.includes('go') || clients.includes('gateway')) buildGoPrograms('load');
 
   const fill = async ({ generators }: System, operation: string): Promise<void> => {
+    if (!measuresGets && !measured.includes('put')) return;
     await must(generators[0], 'a load generator').fill(operation, { keys: options.keys, valueBytes: options.value });
+  };
+  const startLibraries = async (
+    skerry: Skerry,
+    label: string,
+    operations: readonly string[],
+    root?: string,
+  ): Promise<Contender[]> => {
+    const started: [string, System][] = [];
+    if (clients.includes('go')) started.push(['Go', await skerry.startGoClient(root)]);
+    if (clients.includes('python'))
+      started.push(['Python', await skerry.startPythonClient(findPython(), 'client', root)]);
+    return started.map(([language, system]) => ({
+      ...system,
+      name: `${label} ${language}`,
+      isPeer: false,
+      operations,
+    }));
   };
   const startSkerry = async (
     label: string,
@@ -108,14 +155,14 @@ async function startContenders(
     if (clients.some((client) => client !== 'json')) await fill(skerry, 'fill bytes');
     if (clients.includes('json')) await fill(skerry, 'fill');
     console.log(`${label} is loaded`);
-    const common = { ...skerry, isPeer: false, operations };
+    const common = { ...skerry, isPeer: false, operations: plainOperations.filter((one) => operations.includes(one)) };
     const gateway = clients.includes('gateway')
       ? { ...common, ...(await skerry.startGatewayClient()), name: `${label} gateway` }
       : null;
     return [
       ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
       ...(clients.includes('json') ? [{ ...common, name: `${label} JSON` }] : []),
-      ...(clients.includes('go') ? [{ ...common, ...(await skerry.startGoClient()), name: `${label} Go` }] : []),
+      ...(await startLibraries(skerry, label, operations)),
       ...(gateway === null ? [] : [gateway]),
       ...(gateway !== null && operations.includes('put')
         ? [{ ...gateway, name: `${label} idempotent gateway`, operations: ['put'], suffix: ' once' }]
@@ -126,7 +173,7 @@ async function startContenders(
     const peer = await (name === 'etcd' ? systems.startEtcd() : systems.startDragonboat(shards));
     await fill(peer, 'fill');
     console.log(`${name} is loaded`);
-    return [{ name, ...peer, isPeer: true, operations: operationNames }];
+    return [{ name, ...peer, isPeer: true, operations: name === 'etcd' ? operationNames : plainOperations }];
   };
   const starts = [startSkerry('Skerry', operationNames, clients)];
   const fewerClients = clients.length === 1 ? clients : clients.filter((client) => client !== 'bytes');
@@ -135,6 +182,10 @@ async function startContenders(
   }
   if (measuresGets && options.quorum === 'yes') {
     starts.push(startSkerry('Skerry quorum', ['get'], fewerClients, '--raft-leases=false'));
+  }
+  if (baseline !== null) {
+    const started = systems.startSkerry({ shards, root: baseline });
+    starts.push(started.then((skerry) => startLibraries(skerry, 'baseline', conditionalOperations, baseline)));
   }
   starts.push(...peers.map(startPeer));
   // Let every start finish before reporting a failure, so that all processes are known and can be stopped.

@@ -9,7 +9,8 @@ import { UsageError, type Workload } from './support/workload.js';
  * Performance is measured here and never asserted in tests. Set TMPDIR to choose the disk.
  */
 const workloads: Readonly<Record<string, string>> = {
-  compare: 'puts and gets compared with etcd and dragonboat',
+  compare: 'puts, gets, checked writes and transactions compared with etcd and dragonboat',
+  gateway: 'the CPU time of unary calls, compared with another revision',
   application: 'contention, transactions and YCSB through connect()',
   python: 'gets of the Python client compared with unary calls',
   fairness: 'the shares of services in TypeScript, Go and Python that update one key',

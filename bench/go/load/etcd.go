@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"strconv"
 	"time"
 
@@ -54,7 +53,16 @@ func (e etcd) run(r request) (*recorder, error) {
 		return run.runCallers(withRetries(run.putOrGet(put, get), time.Duration(r.AttemptMs)*time.Millisecond)), nil
 	case "transfer":
 		return run.runCallers(func(ctx context.Context, caller, from int) error {
-			return transfer(ctx, e[caller%len(e)], from, (from+1+rand.IntN(r.Keys-1))%r.Keys)
+			return addInSTM(ctx, e[caller%len(e)], chooseAccounts(from, r.Keys), -1, 1)
+		}), nil
+	case "random update":
+		return run.runCallers(func(ctx context.Context, caller, key int) error {
+			return addInSTM(ctx, e[caller%len(e)], []string{tallyKey(key)}, 1)
+		}), nil
+	case "checked write":
+		tallies := make([]tally, r.Callers)
+		return run.runCallers(func(ctx context.Context, caller, _ int) error {
+			return writeChecked(ctx, e[caller%len(e)], tallyKey(caller), &tallies[caller])
 		}), nil
 	}
 	return nil, unknownOperation(r)
@@ -76,12 +84,29 @@ func withRetries(call callFunc, attempt time.Duration) callFunc {
 	}
 }
 
-// transfer moves one unit between two accounts with etcd's STM, which reads both in one round trip. An
-// account that does not exist has a balance of 0.
-func transfer(ctx context.Context, client *clientv3.Client, from, to int) error {
-	keys := []string{"account" + strconv.Itoa(from), "account" + strconv.Itoa(to)}
+func writeChecked(ctx context.Context, client *clientv3.Client, key string, known *tally) error {
+	for {
+		txn := client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", known.revision))
+		response, err := txn.Then(clientv3.OpPut(key, strconv.Itoa(known.count+1))).Else(clientv3.OpGet(key)).Commit()
+		if err != nil {
+			return err
+		}
+		if response.Succeeded {
+			*known = tally{known.count + 1, response.Header.Revision}
+			return nil
+		}
+		entry := response.Responses[0].GetResponseRange().Kvs[0]
+		known.revision = entry.ModRevision
+		if known.count, err = strconv.Atoi(string(entry.Value)); err != nil {
+			return err
+		}
+	}
+}
+
+// addInSTM changes numbers with etcd's STM, which reads all in one round trip. A missing one counts as 0.
+func addInSTM(ctx context.Context, client *clientv3.Client, keys []string, changes ...int) error {
 	_, err := concurrency.NewSTM(client, func(stm concurrency.STM) error {
-		for i, change := range []int{-1, 1} {
+		for i, change := range changes {
 			balance := 0
 			if text := stm.Get(keys[i]); text != "" {
 				var err error

@@ -161,6 +161,21 @@ func appendKey(b []byte, number int) []byte {
 	return strconv.AppendInt(append(b, "user"...), int64(number), 10)
 }
 
+// tallyKey names a number to which "checked write" and "random update" add 1.
+func tallyKey(number int) string { return "tally" + strconv.Itoa(number) }
+
+// tally is what a caller of "checked write" remembers of its own key. It reads the key only if the check fails.
+type tally struct {
+	count    int
+	revision int64
+}
+
+// chooseAccounts returns the key of an account and that of another random one.
+func chooseAccounts(from, accounts int) []string {
+	to := (from + 1 + rand.IntN(accounts-1)) % accounts
+	return []string{"account" + strconv.Itoa(from), "account" + strconv.Itoa(to)}
+}
+
 func unknownOperation(r request) error {
 	return fmt.Errorf("this system has no operation %q", r.Operation)
 }

@@ -66,13 +66,22 @@ func (s skerryClient) runOperation(r request) (*recorder, error) {
 		return run.runCallers(func(ctx context.Context, _, key int) error { return s.update(ctx, skerry.Tuple{"account", key}) }), nil
 	case "update":
 		return run.runCallers(func(ctx context.Context, _, _ int) error { return s.update(ctx, skerry.Tuple{"updated"}) }), nil
+	case "random update":
+		return run.runCallers(func(ctx context.Context, _, key int) error { return s.update(ctx, tallyKey(key)) }), nil
+	case "checked write":
+		tallies := make([]tally, r.Callers)
+		return run.runCallers(func(ctx context.Context, caller, _ int) error {
+			return s.writeChecked(ctx, tallyKey(caller), &tallies[caller])
+		}), nil
+	case "transfer":
+		return run.runCallers(func(ctx context.Context, _, from int) error { return s.transfer(ctx, chooseAccounts(from, r.Keys)) }), nil
 	case "checked update":
 		return run.runCallers(func(ctx context.Context, _, _ int) error { return s.updateWithCheck(ctx) }), nil
 	}
 	return nil, unknownOperation(r)
 }
 
-func (s skerryClient) update(ctx context.Context, key skerry.Tuple) error {
+func (s skerryClient) update(ctx context.Context, key skerry.Key) error {
 	_, err := skerry.Update(ctx, s.client, key, func(_ context.Context, old int, _ bool) (int, error) { return old + 1, nil })
 	return err
 }
@@ -94,4 +103,39 @@ func (s skerryClient) updateWithCheck(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+func (s skerryClient) writeChecked(ctx context.Context, key string, known *tally) error {
+	for {
+		result, err := s.client.Atomic().Check(key, skerry.Revision(known.revision)).Put(key, known.count+1).Commit(ctx)
+		if err != nil {
+			return err
+		}
+		if result.Applied {
+			*known = tally{known.count + 1, int64(result.Revision)}
+			return nil
+		}
+		entry, err := s.client.Get(ctx, key)
+		if err != nil {
+			return err
+		}
+		known.revision = int64(entry.Revision)
+		if err := entry.Value.Decode(&known.count); err != nil {
+			return err
+		}
+	}
+}
+
+func (s skerryClient) transfer(ctx context.Context, keys []string) error {
+	return s.client.Transaction(ctx, func(_ context.Context, tx *skerry.Tx) error {
+		entries, err := tx.GetMany(keys[0], keys[1])
+		for i, entry := range entries {
+			balance := 0
+			if entry.Exists() {
+				err = errors.Join(err, entry.Value.Decode(&balance))
+			}
+			err = errors.Join(err, tx.Put(entry.Key, balance+2*i-1))
+		}
+		return err
+	})
 }

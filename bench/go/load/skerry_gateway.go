@@ -3,10 +3,15 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"flag"
+	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"skerry"
 )
 
 // Field numbers in proto/skerry/gateway/v1/gateway.proto. The two calls are encoded by hand, so that the
@@ -17,15 +22,28 @@ const (
 	requestIdempotencyKey = 6
 )
 
+var (
+	tlsFiles     = flag.String("tls", "", "for skerry-gateway: the files of the CA, the certificate and its key, separated by commas")
+	hasDeadlines = flag.Bool("deadlines", false, "for skerry-gateway: give each call a deadline")
+)
+
 // skerryGateway calls the gateway as a program without a Skerry client would. It has no routes, and spreads
 // its callers over all stores.
 type skerryGateway []*grpc.ClientConn
 
 func connectSkerryGateway(stores []string) (skerryGateway, error) {
+	transport := insecure.NewCredentials()
+	if files := strings.Split(*tlsFiles, ","); len(files) == 3 {
+		config, err := skerry.LoadTLS(files[0], files[1], files[2])
+		if err != nil {
+			return nil, err
+		}
+		transport = credentials.NewTLS(config)
+	}
 	gateway := make(skerryGateway, connections)
 	for i := range gateway {
 		connection, err := grpc.NewClient(stores[i%len(stores)],
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithTransportCredentials(transport),
 			grpc.WithDefaultCallOptions(grpc.ForceCodec(bytesCodec{})))
 		if err != nil {
 			return nil, err
@@ -36,7 +54,7 @@ func connectSkerryGateway(stores []string) (skerryGateway, error) {
 }
 
 func (g skerryGateway) run(r request) (*recorder, error) {
-	if r.Operation != "get" && r.Operation != "put" && r.Operation != "put once" {
+	if r.Operation != "get" && r.Operation != "put" && r.Operation != "put once" && r.Operation != "fill" {
 		return nil, unknownOperation(r)
 	}
 	run, isGet := newRecorder(r), r.Operation == "get"
@@ -47,6 +65,11 @@ func (g skerryGateway) run(r request) (*recorder, error) {
 		}
 		if r.Operation == "put once" {
 			message = appendField(message, requestIdempotencyKey, []byte(rand.Text()))
+		}
+		if *hasDeadlines {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, callTimeout)
+			defer cancel()
 		}
 		var response []byte
 		if err := g[caller%len(g)].Invoke(ctx, method, &message, &response); err != nil {

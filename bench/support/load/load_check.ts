@@ -1,3 +1,4 @@
+import { forEachBounded } from '../../../src/client/core/bounded.js';
 import { checkTotal, checkWrites, type WriteCounts } from '../write_check.js';
 import type { LoadRequest } from './protocol.js';
 
@@ -12,6 +13,8 @@ export interface DataReader {
 }
 
 type Load = Pick<LoadRequest, 'operation' | 'callers' | 'keys' | 'valueBytes'>;
+
+const concurrentReadsMax = 256;
 
 /** These write nothing, and fail by themselves if a key is missing. The fill before them is checked. */
 const reads = ['get', 'get bytes', 'list'];
@@ -30,6 +33,15 @@ export function checkLoad<Counts extends WriteCounts>(
     reader.json === undefined || operation.endsWith(' bytes') ? reader.bytes(key) : reader.json(key);
   const readNumber = async (...key: KeyParts): Promise<number> =>
     Number(Buffer.from((await read(...key)) ?? []).toString());
+  const readNumbers = async (prefix: string, length: number): Promise<number[]> => {
+    const numbers = new Array<number>(length).fill(0);
+    await forEachBounded([...numbers.keys()], concurrentReadsMax, async (at) => {
+      numbers[at] = await readNumber(prefix, at);
+    });
+    return numbers;
+  };
+  const sumTallies = async (count: number): Promise<number> =>
+    (await readNumbers('tally', count)).reduce((sum, one) => sum + one);
   const users = { name, keys, valueBytes, read: (key: number) => read('user', key) };
   switch (operation.replace(/ (bytes|once|with atomic)$/, '')) {
     case 'fill':
@@ -47,14 +59,14 @@ export function checkLoad<Counts extends WriteCounts>(
       );
     case 'update':
       return checkTotal(name, () => readNumber('updated'), run);
+    case 'checked write':
+      return checkTotal(name, () => sumTallies(callers), run);
+    case 'random update':
+      return checkTotal(name, () => sumTallies(keys), run);
     case 'increment':
       return checkTotal(name, () => readNumber('incremented'), run);
     case 'transfer':
-      return checkTransfers(
-        name,
-        () => Promise.all(Array.from({ length: keys }, (_, at) => readNumber('account', at))),
-        run,
-      );
+      return checkTransfers(name, () => readNumbers('account', keys), run);
     default:
       // The keys of YCSB are skewed, so its generator checks the inserted records itself.
       if (reads.includes(operation) || operation.startsWith('YCSB')) return run();

@@ -29,6 +29,7 @@ export interface Schedule {
 }
 
 export const rate = 'calls/s';
+export const serverCpu = 'CPU us/call of the servers';
 const cpu = 'CPU us/call';
 const otherCores = 'cores used by other processes';
 const failed = 'failed calls';
@@ -64,6 +65,7 @@ async function measure(load: LoadCase, settle: number, seconds: number): Promise
   const request = { operation, keys, valueBytes, callers, clientPerCaller, pipeline, settleSeconds: settle, seconds };
   const pids = [...load.serverPids, ...generators.map(({ pid }) => pid)];
   const before = { own: sum(pids.map(cpuSeconds)), machine: machineCpuSeconds(), ms: performance.now() };
+  const serversBefore = sum(load.serverPids.map(cpuSeconds));
   const results = await Promise.all(generators.map((generator) => generator.run(request)));
   const ownSeconds = sum(pids.map(cpuSeconds)) - before.own;
   const otherSeconds = Math.max(0, machineCpuSeconds() - before.machine - ownSeconds);
@@ -79,6 +81,7 @@ async function measure(load: LoadCase, settle: number, seconds: number): Promise
     'p50 ms': Math.max(...results.map((result) => result.p50Ms)),
     'p99 ms': Math.max(...results.map((result) => result.p99Ms)),
     [cpu]: (ownSeconds * 1e6) / counts.succeeded,
+    [serverCpu]: ((sum(load.serverPids.map(cpuSeconds)) - serversBefore) * 1e6) / counts.succeeded,
     [otherCores]: (otherSeconds * 1000) / (performance.now() - before.ms),
     [failed]: counts.failed,
   };

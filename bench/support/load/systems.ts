@@ -1,5 +1,6 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -26,14 +27,14 @@ export interface Skerry extends System {
   readonly hasTransactions: boolean;
   /** Starts more Node.js client processes. */
   startClients(count: number): Promise<System>;
-  /** Starts Skerry's Go client. */
-  startGoClient(): Promise<System>;
+  /** Starts Skerry's Go client, by default that of this checkout. */
+  startGoClient(clientRoot?: string): Promise<System>;
   /** Starts a Go client that calls the gateway. */
   startGatewayClient(): Promise<System>;
   /** Starts a Go client of the Redis port of one store. The cluster needs the option `redis`. */
   startRedisClient(): Promise<System>;
   /** Starts an asyncio process that uses the Python client, or makes unary calls. */
-  startPythonClient(python: string, kind: 'client' | 'unary'): Promise<System>;
+  startPythonClient(python: string, kind: 'client' | 'unary', clientRoot?: string): Promise<System>;
 }
 
 const goSources = join(packageRoot, 'bench', 'go');
@@ -54,6 +55,19 @@ export function buildGoPrograms(...names: readonly ('load' | 'dragonboat')[]): v
     );
   }
   if (status !== 0) throw new UsageError('The programs in bench/go did not build. They need Go 1.26 and a C compiler.');
+}
+
+/** Builds bench/go/load with the Go client of another checkout, and returns its path. */
+function buildLoadWith(clientRoot: string): string {
+  const program = join(goBinaries, 'baseline');
+  const module = readFileSync(join(goSources, 'go.mod'), 'utf8');
+  writeFileSync(
+    `${program}.mod`,
+    module.replace('../../clients/go', JSON.stringify(join(clientRoot, 'clients', 'go'))),
+  );
+  copyFileSync(join(goSources, 'go.sum'), `${program}.sum`);
+  execFileSync('go', ['build', `-modfile=${program}.mod`, '-o', program, './load'], { cwd: goSources });
+  return program;
 }
 
 /** Starts bench/go/load, which buildGoPrograms() has built. */
@@ -102,19 +116,22 @@ export class Systems implements AsyncDisposable {
       );
       return { generators: await Promise.all(started), serverPids };
     };
-    const startGoClient = async (): Promise<System> => {
-      return {
-        generators: [await this.#own(startGoGenerator('skerry', cluster.placementAddresses, byteReader))],
-        serverPids,
-      };
+    const startGoClient = async (clientRoot?: string): Promise<System> => {
+      const program = clientRoot === undefined ? join(goBinaries, 'load') : buildLoadWith(clientRoot);
+      const flags = ['-system=skerry', `-addresses=${cluster.placementAddresses.join(',')}`];
+      return { generators: [await this.#own(LoadGenerator.start(program, flags, byteReader))], serverPids };
     };
     const startGatewayClient = async (): Promise<System> => {
       const addresses = cluster.stores.map(({ address }) => address);
       return { generators: [await this.#own(startGoGenerator('skerry-gateway', addresses, byteReader))], serverPids };
     };
-    const startPythonClient = async (python: string, kind: string): Promise<System> => {
+    const startPythonClient = async (python: string, kind: string, clientRoot = packageRoot): Promise<System> => {
       const root = join(packageRoot, 'clients', 'python');
-      const command = [`PYTHONPATH=${join(root, 'src')}`, python, join(root, 'tools', 'load.py')];
+      const command = [
+        `PYTHONPATH=${join(clientRoot, 'clients', 'python', 'src')}`,
+        python,
+        join(root, 'tools', 'load.py'),
+      ];
       const started = LoadGenerator.start('env', [...command, kind, cluster.placement], byteReader);
       return { generators: [await this.#own(started)], serverPids };
     };
@@ -133,6 +150,25 @@ export class Systems implements AsyncDisposable {
       startRedisClient,
       startPythonClient,
     };
+  }
+
+  /** Starts a cluster and a Go client of its gateway. With TLS, each call also has a deadline. */
+  async startGateway(root: string, shards: number, tls: boolean): Promise<System> {
+    const cluster = await startLocalCluster({ root: () => root, tls });
+    this.#cleanups.push(() => cluster.stop());
+    await cluster.withAdmin((admin) => admin.createKeyspace('default', { shards, wait: true }));
+    const kv = await connect(cluster.connection);
+    this.#cleanups.push(() => kv.close());
+    const files = cluster.connection.tls as Record<'ca' | 'cert' | 'key', string> | undefined;
+    const flags = files === undefined ? [] : ['-deadlines', `-tls=${files.ca},${files.cert},${files.key}`];
+    const addresses = cluster.stores.map(({ address }) => address);
+    const started = startGoGenerator(
+      'skerry-gateway',
+      addresses,
+      readerOf((key) => kv.raw.get(key)),
+      ...flags,
+    );
+    return { generators: [await this.#own(started)], serverPids: cluster.stores.map(({ pid }) => pid) };
   }
 
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */

@@ -73,6 +73,24 @@ def create_operation(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) 
     def add_one(old: int | None) -> int:
         return (old or 0) + 1
 
+    # The key, the revision and the value of each tally that no caller is writing.
+    idle = [(f"tally{caller}", 0, 0) for caller in range(request["callers"])]
+
+    async def write_checked(_: int) -> None:
+        key, revision, count = idle.pop()
+        try:
+            while not (result := await kv.atomic().check(key, revision).put(key, count + 1).commit()):
+                entry = await kv.get(key)
+                revision, count = (0, 0) if entry is None else (entry.revision, entry.value)
+            revision, count = result.revision, count + 1
+        finally:
+            idle.append((key, revision, count))
+
+    async def transfer(tx: skerry.AsyncTransaction) -> None:
+        accounts = [f"account{number}" for number in random.sample(range(len(keys)), 2)]
+        for account, entry, change in zip(accounts, await tx.get_many(accounts), (-1, 1), strict=True):
+            tx.put(account, (entry.value if entry else 0) + change)
+
     operations: dict[str, Callable[[int], Awaitable[object]]] = {
         "get": get_preloaded,
         "put": lambda key: kv.put(keys[key], value),
@@ -82,6 +100,9 @@ def create_operation(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) 
         ),
         "transaction": lambda key: kv.update(("account", key), add_one),
         "update": lambda _: kv.update(("updated",), add_one),
+        "checked write": write_checked,
+        "random update": lambda key: kv.update(f"tally{key}", add_one),
+        "transfer": lambda _: kv.transaction(transfer),
         "checked update": lambda _: update_with_check(kv),
     }
     return operations[request["operation"]]
