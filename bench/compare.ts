@@ -66,8 +66,8 @@ interface Contender extends System {
  * and JSON values, by its Go client, and by calls of its gateway from Go. All systems run at the same time
  * and take the load in alternating rounds. It needs Go, and etcd on the PATH.
  *
- * The Go and Python clients and etcd also write numbers conditionally. In a checked write, each caller has its
- * own key and knows its revision. An update changes one random key, and a transaction two.
+ * The Go and Python clients and etcd also write numbers conditionally. In a checked write, each caller has
+ * its own key and knows its revision. An update changes one random key, and a transaction two.
  */
 export const run = workload('compare', specs, async (options, report) => {
   const { keys, value: valueBytes } = options;

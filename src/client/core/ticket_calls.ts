@@ -65,7 +65,8 @@ async function commitOnce(context: BatchContext, request: CommitRequest & Ticket
     throw error;
   }
   if (result.applied || result.failedChecks.some((at) => checks[at]?.key.equals(ticket.key))) return result;
-  // The shard of the ticket may not have seen this attempt, and an earlier one may be why the check has failed.
+  // The shard of the ticket may not have seen this attempt, and an earlier one may be why the check has
+  // failed.
   const earlier = await sendFence(context, ticket);
   return earlier.applied ? earlier : result;
 }

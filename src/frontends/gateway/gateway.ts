@@ -6,7 +6,7 @@ import { SkerryError } from '../../client/errors.js';
 import { timeoutMsDefault } from '../../client/limits.js';
 import { type GatewayServer, GatewayService } from '../../gen/skerry/gateway/v1/gateway.js';
 import { gatewayDirectMethods, gatewayRequestBounds } from '../../net/transport/limits.js';
-import type { UnaryCall } from '../../net/transport/port/direct_calls.js';
+import type { PlainUnaryCall } from '../../net/transport/port/direct_calls.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';
 import { consume } from './consumer_stream.js';
@@ -27,7 +27,7 @@ import { runTransaction } from './transaction_stream.js';
 import { deleteKey, deleteRange, increment, put, write, writeAndEnqueue } from './writes.js';
 
 type Serve = (call: GatewayCall) => Promise<void>;
-type ServedCall = Omit<UnaryCall<unknown>, 'request'>;
+type ServedCall = Omit<PlainUnaryCall<unknown>, 'request'>;
 
 /** The weight of a call that starts at once, because it keeps or ends earlier work, or is a long stream. */
 const unqueued = 0;
@@ -104,7 +104,7 @@ export class Gateway {
     kind: 'read' | 'write',
     handle: (call: GatewayCall, request: Request) => Promise<Response>,
     weight = 1,
-  ): (grpc: UnaryCall<Request>, respond: sendUnaryData<Response>) => void {
+  ): (grpc: PlainUnaryCall<Request>, respond: sendUnaryData<Response>) => void {
     return (grpc, respond) =>
       this.#enter(
         grpc,

@@ -9,7 +9,7 @@ import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/errors.js';
 import type { Scope } from '../../client/kv/entry.js';
 import { timeoutMsDefault, timeoutMsMax } from '../../client/limits.js';
-import type { UnaryCall } from '../../net/transport/port/direct_calls.js';
+import type { PlainUnaryCall } from '../../net/transport/port/direct_calls.js';
 import { getCallIdentity } from '../../net/transport/port/tls_acceptor.js';
 import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import type { KeyspacePool, PooledKeyspace } from './keyspace_pool.js';
@@ -25,7 +25,7 @@ export interface GatewayOptions {
   readonly logger: Logger;
 }
 
-export type GrpcCall = Pick<UnaryCall<unknown>, 'metadata' | 'getAuthContext' | 'getDeadline' | 'getPeer'>;
+export type GrpcCall = Pick<PlainUnaryCall<unknown>, 'metadata' | 'getAuthContext' | 'getDeadline' | 'getPeer'>;
 
 const anyGrant: AccessNeed = { of: 'anything', grant: 'read' };
 /** The errors of a connection to a keyspace that depend on its existence or its state. */

@@ -13,8 +13,8 @@ import {
 /** The revision of a check that always passes. In a transaction, such a check only takes a read lock. */
 export const anyRevision: number = Number.MAX_SAFE_INTEGER;
 /**
- * The revision of a check that never passes. A write with only this check is a **fence**: it returns the result
- * of an earlier attempt with its sequence number, or else ensures that none is ever applied.
+ * The revision of a check that never passes. A write with only this check is a **fence**: it returns the
+ * result of an earlier attempt with its sequence number, or else ensures that none is ever applied.
  */
 export const fenceRevision: number = anyRevision - 1;
 
@@ -55,7 +55,9 @@ export interface WriteCommand {
   readonly shardVersion?: number;
   /** Marks a write of a mirror. It is empty or an encoded MirrorRecord. */
   readonly mirror?: Buffer | undefined;
-  /** The sequence of the write whose outcome must precede this one (write_run_rules.ts). Absent or 0 for none. */
+  /**
+   * The sequence of the write whose outcome must precede this one (write_run_rules.ts). Absent or 0 for none.
+   */
   readonly follows?: number;
 }
 

@@ -8,8 +8,8 @@ import type { WriteCommand } from './write_codec.js';
  * again. The rules therefore ensure that a lock or a split that stops one write stops all later ones: all
  * write the same keys, and none checks any other key.
  *
- * From the first write with other keys on, the run is **chained** instead: each write names its predecessor in
- * `follows`, and the shard skips it unless that one has a recorded outcome.
+ * From the first write with other keys on, the run is **chained** instead: each write names its predecessor
+ * in `follows`, and the shard skips it unless that one has a recorded outcome.
  */
 
 type Conditions = Pick<WriteCommand, 'checks' | 'transaction'>;

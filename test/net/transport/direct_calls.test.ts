@@ -7,7 +7,7 @@ import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { GatewayService, GetRequest, GetResponse } from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { frameMessage, parseStatus } from '../../../src/net/rpc/grpc_format.js';
 import { gatewayRequestBounds, smallResponseBytesMax } from '../../../src/net/transport/limits.js';
-import type { UnaryCall } from '../../../src/net/transport/port/direct_calls.js';
+import type { PlainUnaryCall } from '../../../src/net/transport/port/direct_calls.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import { resetLimits } from '../../../src/net/transport/port/session_watch.js';
 
@@ -21,8 +21,8 @@ function encode(keyspace: string, keyBytes = 1): Buffer {
 }
 
 async function start(t: Test, isDirect: boolean) {
-  const calls: UnaryCall<GetRequest>[] = [];
-  const get = (call: UnaryCall<GetRequest>, respond: sendUnaryData<GetResponse>): void => {
+  const calls: PlainUnaryCall<GetRequest>[] = [];
+  const get = (call: PlainUnaryCall<GetRequest>, respond: sendUnaryData<GetResponse>): void => {
     calls.push(call);
     const { keyspace, key } = call.request;
     if (keyspace === 'fail') respond({ code: status.ABORTED, details: 'é 100%' });

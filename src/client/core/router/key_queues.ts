@@ -146,8 +146,8 @@ export class KeyQueues<T extends QueuedWrite> {
   }
 
   /**
-   * Yields the writes that are queued behind this one for one of its keys, in order. It stops at a write that also
-   * waits for any other.
+   * Yields the writes that are queued behind this one for one of its keys, in order. It stops at a write that
+   * also waits for any other.
    */
   *successors(write: T): Generator<T, void> {
     const earlier = new Set<QueuedWrite>([write]);

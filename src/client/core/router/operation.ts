@@ -223,8 +223,9 @@ export class WriteOperation extends Operation {
   /** True if it was in a run with an unknown outcome, so that later writes may have been applied. */
   wasInLostRun = false;
   /**
-   * A fence (write_codec.ts) takes the place of an atomic write whose keys a split has separated while its outcome
-   * was unknown. Both halves have the session table, so either can tell. `refused` means that it was not applied.
+   * A fence (write_codec.ts) takes the place of an atomic write whose keys a split has separated while its
+   * outcome was unknown. Both halves have the session table, so either can tell. `refused` means that it was
+   * not applied.
    */
   fence: 'none' | 'sending' | 'refused' = 'none';
   /** Whether it joins the queues of `key` and `moreKeys`. */

@@ -1,8 +1,8 @@
 import { SkerryError } from '../../errors.js';
 
 /**
- * A sequence number that a caller of the gateway has lent to one commit. The command at the commit point carries
- * it in place of this client's own, so the session table deduplicates the attempts of all gateways
+ * A sequence number that a caller of the gateway has lent to one commit. The command at the commit point
+ * carries it in place of this client's own, so the session table deduplicates the attempts of all gateways
  * (docs/internals/protocol.md, "Tickets").
  */
 export interface Ticket {

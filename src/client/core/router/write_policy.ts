@@ -98,8 +98,8 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   }
 
   /**
-   * Makes a write new again, after its fence has shown that it was not applied. Returns false if its condition may
-   * have failed in a run whose later writes were applied, because it would now come after them.
+   * Makes a write new again, after its fence has shown that it was not applied. Returns false if its
+   * condition may have failed in a run whose later writes were applied, because it would now come after them.
    */
   restartAfterFence(write: WriteOperation): boolean {
     const { checks = [] } = write.conditions;

@@ -169,8 +169,8 @@ export class CommitAttempt {
     if (commit.kind === 'committed' && ticket !== undefined) {
       const findings = result.findings.map((one) => ({ ...one, counter: Buffer.from(one.counter) }));
       const outcome = applied(commit.revision, findings);
-      // Another attempt with the ticket may have committed. It wrote the same keys, so a write lock of this one
-      // was either rolled back before that commit, or taken after it and has a higher revision.
+      // Another attempt with the ticket may have committed. It wrote the same keys, so a write lock of this
+      // one was either rolled back before that commit, or taken after it and has a higher revision.
       if (commit.revision <= this.#latest) return this.#rollBack(outcome);
       this.#committed(commit.revision);
       return outcome;

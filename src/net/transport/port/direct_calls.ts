@@ -9,13 +9,13 @@ import { droppedResponse, estimateSmallRequest } from './request_bounds.js';
 
 /*
  * Serves small unary calls on node:http2, without the call objects, interceptors and timers of grpc-js. The
- * handlers and the memory accounts are the same. grpc-js still owns the connection, and gets every call that is
- * not ordinary: one with an unusual header, or whose request is not exactly one valid message in one frame, or
- * does not fit into memory. A frame has at most 16 KiB, which is below all bounds on a request.
+ * handlers and the memory accounts are the same. grpc-js still owns the connection, and gets every call that
+ * is not ordinary: one with an unusual header, or whose request is not exactly one valid message in one
+ * frame, or does not fit into memory. A frame has at most 16 KiB, which is below all bounds on a request.
  */
 
 /** What the handler of a direct method may use of its call. It must enforce the deadline itself. */
-export interface UnaryCall<Request> extends Pick<
+export interface PlainUnaryCall<Request> extends Pick<
   ServerUnaryCall<Request, unknown>,
   'getAuthContext' | 'getDeadline' | 'getPeer'
 > {
@@ -34,7 +34,7 @@ type Respond = (error: Partial<StatusObject> | null, response?: object) => void;
 
 export interface DirectMethod {
   readonly definition: MethodDefinition<unknown, object>;
-  readonly handle: (call: UnaryCall<unknown>, respond: Respond) => void;
+  readonly handle: (call: PlainUnaryCall<unknown>, respond: Respond) => void;
 }
 
 interface SessionParts {
@@ -45,7 +45,7 @@ interface SessionParts {
   readonly onError: (error: unknown) => void;
 }
 
-type AuthContext = ReturnType<UnaryCall<unknown>['getAuthContext']>;
+type AuthContext = ReturnType<PlainUnaryCall<unknown>['getAuthContext']>;
 
 interface Connection extends SessionParts {
   readonly passOn: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void;
@@ -62,7 +62,10 @@ const noMessage = { code: status.UNIMPLEMENTED, details: 'the call has no reques
 /** By metadata or status. The refusals of an overloaded server share one status. */
 const convertedHeaders = new WeakMap<object, OutgoingHttpHeaders>();
 
-/** Takes the ordinary calls of `methods`, which are listed by path, before the listeners of a session see them. */
+/**
+ * Takes the ordinary calls of `methods`, which are listed by path, before the listeners of a session see
+ * them.
+ */
 export function serveDirectly(methods: ReadonlyMap<string, DirectMethod>, parts: SessionParts): void {
   const { session } = parts;
   const emit: (event: string | symbol, ...args: unknown[]) => boolean = session.emit.bind(session);
@@ -113,7 +116,7 @@ function sendTrailers(this: ServerHttp2Stream): void {
   if (!this.closed && !this.destroyed) this.sendTrailers(succeeded);
 }
 
-class DirectCall implements UnaryCall<unknown> {
+class DirectCall implements PlainUnaryCall<unknown> {
   request: unknown = null;
   readonly #connection: Connection;
   readonly #method: DirectMethod;
