@@ -1,4 +1,5 @@
 import t from 'tap';
+import { versionCheckMs } from '../../placement/limits.js';
 import { must } from '../../src/base/assert.js';
 import { supportedVersions, versionHoldKey } from '../../src/model/cluster_version.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
@@ -74,7 +75,8 @@ t.test('an old store blocks the version until it is upgraded', async (t) => {
   t.strictSame(blocked.clusterVersion, { active: 1, required: 1 });
   t.strictSame(blocked.versionBlockers, ['store 1 supports only cluster version 1']);
   store.supportedVersions = supportedVersions;
-  await group.clock.advance(5_000);
+  // Each check raises the version by one.
+  await group.clock.advance((latest.active + 1) * versionCheckMs);
   t.strictSame((await status(cluster)).clusterVersion, latest);
 });
 
