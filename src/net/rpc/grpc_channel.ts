@@ -82,11 +82,13 @@ class GrpcChannel implements RpcChannel {
 
   unary<Request, Reply>(method: RpcMethod<Request, Reply>, request: Request, options: UnaryOptions): Promise<Reply> {
     const { timeoutMs } = options;
+    // The server gets a second more, so that the timer below ends the call with the same error everywhere.
+    const headers = { ...options.headers, 'grpc-timeout': `${Math.ceil(Math.max(0, timeoutMs) / 1000) + 1}S` };
     return new Promise((resolve, reject) => {
       // Serialization can throw, so it happens before there is a stream to clean up.
       const bytes = method.requestSerialize(request);
       let reply: Reply | null = null;
-      const call = this.#currentConnection().call(method, options.headers, {
+      const call = this.#currentConnection().call(method, headers, {
         message: (message) => (reply = message),
         onStatus: ({ code, message }) => {
           timer.cancel();

@@ -305,3 +305,12 @@ t.test('cancelled calls do not end a call that waits, but close() does', async (
   t.match(await closed, /the channel was closed/);
   await released();
 });
+
+t.test('a call names its timeout, so that the server does not end a long wait at its own default', async (t) => {
+  const { server, channel, timers } = await setUp(t);
+  const call = channel.unary(echoMethod, Buffer.alloc(1), { timeoutMs: 600_000 });
+  const [, headers] = (await once(server, 'stream')) as [unknown, Record<string, string>];
+  t.equal(headers['grpc-timeout'], '601S');
+  timers.advance(600_000);
+  await assertRejects(t, call, { name: 'RpcError' });
+});
