@@ -55,10 +55,10 @@ export const concurrentRepairsMax = 4;
  */
 export const repairRewriteBytesMax = 64 * 1024 * 1024;
 /**
- * How long a store without peers tries to extend a shard's locks before it steps its clock anyway, in
- * milliseconds. It exceeds an election, and the time for which a transaction can hold a key.
+ * How long a store without peers tries to extend its locks before it logs the delay, in milliseconds. It
+ * exceeds an election, and the time for which a transaction can hold a key.
  */
-export const lockExtensionMsMax = 8_000;
+export const lockExtensionWarningMs = 8_000;
 /** The rows of the TTL index that one page of the search for locks reads. */
 export const lockSearchRowsMax = 1_000;
 /** The locks that one write extends. */

@@ -2,10 +2,11 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
+import { isOnlyCopy } from '../../src/model/shard_rules.js';
 import { lockTag, waiterTag } from '../../src/net/wire/client_rows.js';
 import type { Mutation } from '../../src/net/wire/kv_codec.js';
 import { readExpiresAtMs } from '../../src/net/wire/row_codec.js';
-import { EngineError } from '../../src/storage/engine.js';
+import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import {
   readKeyspaceId,
   toEncodedKey,
@@ -20,11 +21,11 @@ import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import type { ClusterClock } from './cluster_clock.js';
-import { clockCheckMs, extendedLocksPerWriteMax, lockExtensionMsMax, lockSearchRowsMax } from './limits.js';
+import { clockCheckMs, extendedLocksPerWriteMax, lockExtensionWarningMs, lockSearchRowsMax } from './limits.js';
 
 interface WallFollowerOptions extends Pick<StoreParts, 'runtime' | 'logger' | 'engine'> {
   readonly clock: ClusterClock;
-  readonly replicas: Pick<Replicas, 'machines' | 'machine' | 'group' | 'ranges'>;
+  readonly replicas: Pick<Replicas, 'machines' | 'machine' | 'group' | 'ranges' | 'markDamaged'>;
   readonly fatal: (error: unknown) => void;
 }
 
@@ -36,6 +37,8 @@ interface WallFollowerOptions extends Pick<StoreParts, 'runtime' | 'logger' | 'e
  * time (INV-57):
  *
  *     jump ─▶ writes with a TTL wait (time_checks.ts) ─▶ extend every lock by the jump ─▶ step the clock
+ *
+ * The step waits for as long as the extension fails, because it would give a held lock to a second holder.
  */
 export class WallFollower {
   readonly #options: WallFollowerOptions;
@@ -66,23 +69,28 @@ export class WallFollower {
   async #follow(stepMs: number): Promise<void> {
     const { clock, runtime, logger } = this.#options;
     const { generation } = clock.trusted;
-    const deadlineMs = runtime.nowMs() + lockExtensionMsMax;
+    let warningMs = runtime.nowMs() + lockExtensionWarningMs;
     // An administrator may accept the clock meanwhile.
     const isDue = (): boolean => !this.#isStopped && clock.trusted.generation === generation;
     clock.isStepping = true;
-    let areLocksKept = stepMs < 0;
-    while (!areLocksKept && isDue() && runtime.nowMs() < deadlineMs) {
-      areLocksKept = await this.#extendAll(stepMs).catch((error: unknown) => {
+    while (stepMs > 0 && isDue()) {
+      const outcome = await this.#extendAll(stepMs).catch((error: unknown) => {
         if (!(error instanceof EngineError)) throw error;
-        logger.debug({ err: error }, 'cannot read the locks; retrying');
-        return false;
+        return error;
       });
-      if (!areLocksKept && isDue()) await sleep(runtime, clockCheckMs);
+      if (outcome === true || !isDue()) break;
+      if (runtime.nowMs() >= warningMs) {
+        warningMs = Infinity;
+        const remedy = 'stop the holders of locks, and restart this store';
+        const fields = { stepMs, remedy, err: outcome === false ? undefined : outcome };
+        logger.warn(fields, 'cannot extend the locks after a clock jump; writes with a TTL keep waiting');
+      }
+      await sleep(runtime, clockCheckMs);
     }
     this.#extended.clear();
     clock.isStepping = false;
     if (!isDue()) return;
-    logger.warn({ stepMs, areLocksKept }, 'the wall clock has jumped; following it, because there is no other store');
+    logger.warn({ stepMs }, 'the wall clock has jumped; following it, because there is no other store');
     clock.step(stepMs);
   }
 
@@ -90,7 +98,8 @@ export class WallFollower {
   async #extendAll(stepMs: number): Promise<boolean> {
     const { engine, replicas } = this.#options;
     // The locks that are being written must reach the engine before it is searched.
-    const flushed = await Promise.all([...replicas.machines()].map((machine) => this.#write(machine, [])));
+    const machines = [...replicas.machines()].filter(canGrantLocks);
+    const flushed = await Promise.all(machines.map((machine) => this.#write(machine, [])));
     let isComplete = !flushed.includes(false);
     const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
     const limits = { limit: lockSearchRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0, reverse: false };
@@ -112,7 +121,7 @@ export class WallFollower {
     const locks = new Map<ShardStateMachine, Buffer[]>();
     for (const key of keys) {
       const machine = replicas.machine(replicas.ranges.find(readKeyspaceId(key), toEncodedKey(key))?.shardId ?? 0);
-      if (machine === undefined || machine.isDamaged) continue;
+      if (machine === undefined || !canGrantLocks(machine)) continue;
       const [tag] = machine.shardKeys.userKey(key);
       if (tag === lockTag || tag === waiterTag) locks.set(machine, [...(locks.get(machine) ?? []), key]);
     }
@@ -123,7 +132,10 @@ export class WallFollower {
     // A shard that is ahead after an earlier jump makes only the rest of the step.
     const byMs = stepMs - machine.aheadMs();
     if (byMs <= 0) return true;
-    const rows = await readHeads(this.#options, keys, fetchBytesMax);
+    const rows = await readHeads(this.#options, keys, fetchBytesMax).catch((error: unknown) => {
+      if (isCorruptionError(error)) this.#options.replicas.markDamaged(machine);
+      throw error;
+    });
     const touches = new Map<string, Mutation>();
     for (const key of keys) {
       const name = overlayKey(key);
@@ -151,4 +163,9 @@ export class WallFollower {
       ),
     );
   }
+}
+
+/** A damaged shard rejects writes, and one with voters on removed stores has no leader. */
+function canGrantLocks({ isDamaged, shard, replicaId }: ShardStateMachine): boolean {
+  return !isDamaged && isOnlyCopy(shard, replicaId);
 }

@@ -1,7 +1,9 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { connect, type Kv } from '../../../src/client/index.js';
+import { EngineError } from '../../../src/storage/engine.js';
 import { SimWorld } from '../../client/support/sim_world.js';
+import { assertRejects } from '../../support/assertions.js';
 
 const hourMs = 3_600_000;
 const has = async (kv: Kv, key: string): Promise<boolean> => (await kv.get(key)).value !== null;
@@ -38,3 +40,36 @@ for (const keyspace of [{}, { shards: 2 }]) {
     }
   });
 }
+
+const world = await SimWorld.startSingle();
+await world.test(t, 'the clock does not step while the locks cannot be extended', async (t, kv) => {
+  const machine = must(world.cluster.stores[0], 'the store');
+  const held = await kv.lock('held', { ttl: 120_000 });
+  await kv.set('old', 1, { expireIn: 120_000 });
+  const scan = machine.engine.scan.bind(machine.engine);
+  machine.engine.scan = () => Promise.reject(new EngineError('busy', 'too many reads are queued'));
+  machine.setClockError(hourMs);
+  await world.pass(12_000);
+  machine.engine.scan = scan;
+  await using rival = await connect(world.options());
+  t.equal((await rival.lock('held', { wait: false })) === null, true, 'the lock has no second holder');
+  t.equal(held.signal.aborted, false);
+  t.equal(await has(kv, 'old'), false, 'the step follows');
+});
+
+await world.test(t, 'a corrupt lock does not hold up the step', async (t, kv) => {
+  const machine = must(world.cluster.stores[0], 'the store');
+  (await kv.lock('corrupt')).lease.abandon();
+  await kv.set('old', 1, { expireIn: 120_000 });
+  const { engine } = must(machine.store, 'a running store').replicas;
+  const getMany = engine.getMany.bind(engine);
+  engine.getMany = (keys, bytesMax) =>
+    keys.some((key) => key.includes('corrupt'))
+      ? Promise.reject(new EngineError('corruption', 'a block is corrupt'))
+      : getMany(keys, bytesMax);
+  machine.expectedFaults.add('corruption');
+  machine.setClockError(2 * hourMs);
+  await world.pass(2_000);
+  t.equal(await has(kv, 'old'), false);
+  await assertRejects(t, kv.lock('other', { wait: false }), { details: { reason: 'DATA_CORRUPT' } });
+});
