@@ -53,6 +53,20 @@ for (const checked of ['b', 'y']) {
   });
 }
 
+t.test('a failed check takes precedence over a counter error in another shard', async (t) => {
+  await kv.set('w', 'text');
+  const write = { checks: [{ key: bytes('f'), revision: 0 }], mutations: [putOf('f', ''), incrementOf('w')] };
+  await assertRejects(t, one.write({ ...write, ticket: issue('f') }), { info: { reason: 'NOT_A_COUNTER' } });
+  await kv.delete('w');
+  const winner = { ...write, ticket: issue('f') };
+  const applied = await one.write(winner);
+  await kv.set('w', 'text');
+  t.strictSame([applied.applied, await other.write(winner)], [true, applied]);
+  assertMatch(t, await one.write({ ...write, ticket: issue('f') }), { applied: false, failedChecks: [0] });
+  const mutations = [...write.mutations, putOf('f2', '')];
+  assertMatch(t, await one.write({ ...write, mutations }), { applied: false, failedChecks: [0] });
+});
+
 t.test('resolving a ticket finds its commit, or prevents it', async (t) => {
   const commit = async (ticket: Ticket) => {
     const stream = one.transaction();

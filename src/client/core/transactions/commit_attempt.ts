@@ -4,7 +4,7 @@ import { lastKeyBelow } from '../../../model/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
 import { sleep } from '../../../base/runtime.js';
 import type { CommitStep, PreparedFindings, TransactionId } from '../../../gen/skerry/v1/kv.js';
-import type { MutationResult, WriteResult } from '../../../net/wire/kv_codec.js';
+import { fenceRevision, type MutationResult, type WriteResult } from '../../../net/wire/kv_codec.js';
 import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
@@ -102,9 +102,29 @@ export class CommitAttempt {
         return await this.#rollBack(kind === 'pending' ? applied(this.#earliest, []) : retry);
       }
     } catch (error) {
+      if (primary !== null && isCounterError(error)) return this.#confirmCounterError(primary, error);
       return this.#rollBack(classifyError(error));
     }
     return this.#commit(primary);
+  }
+
+  /**
+   * As within one shard, a failed check and an earlier commit with the ticket take precedence over a counter
+   * error. The primary has not been asked yet, so it gets its checks together with one that always fails.
+   */
+  async #confirmCounterError(primary: CommitPart, error: SkerryError): Promise<AttemptOutcome> {
+    const failed = { kind: 'failed', error } as const;
+    if (primary.checks.length === 0 && this.#content.ticket === undefined) return this.#rollBack(failed);
+    // The checks may wait for a lock.
+    await this.#rollBack(retry);
+    const checks = [...primary.checks, { key: this.#plan.primaryKey, revision: fenceRevision }];
+    try {
+      const result = await this.#sendPart({ ...primary, mutations: [], checks }, null);
+      if (result.applied) return applied(result.revision, copyFindings(result));
+      return result.failedChecks.length > 1 ? conflict([{ part: primary, result }]) : failed;
+    } catch (failure) {
+      return classifyError(failure);
+    }
   }
 
   /** Returns whether the ranges are unchanged. They stay so until their locks are released. */
@@ -167,8 +187,7 @@ export class CommitAttempt {
     }
     const commit = commitFromResult(result);
     if (commit.kind === 'committed' && ticket !== undefined) {
-      const findings = result.findings.map((one) => ({ ...one, counter: Buffer.from(one.counter) }));
-      const outcome = applied(commit.revision, findings);
+      const outcome = applied(commit.revision, copyFindings(result));
       // Another attempt with the ticket may have committed. It wrote the same keys, so a write lock of this
       // one was either rolled back before that commit, or taken after it and has a higher revision.
       if (commit.revision <= this.#latest) return this.#rollBack(outcome);
@@ -262,18 +281,18 @@ export class CommitAttempt {
     return this.#write.done && this.#lastStep?.sessionEntry.node === null;
   }
 
-  #sendPart(part: CommitPart, step: ProtocolStep): Promise<WriteResult> {
+  #sendPart(part: CommitPart, step: ProtocolStep | null): Promise<WriteResult> {
     const keys = [...part.writtenKeys, ...part.checkedKeys].map((key) => this.#port.encodedKey(key));
     return this.#send(keys, part, step);
   }
 
   /**
    * Sends a step to the shard of these encoded keys. Like every write, it is deduplicated by the session.
-   * Rejects with a SkerryError.
+   * Without a step, the part is an ordinary write. Rejects with a SkerryError.
    */
-  #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep): Promise<WriteResult> {
+  #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep | null): Promise<WriteResult> {
     const { report, reservation, mirror } = this.#content;
-    const ticket = step.$case === 'commit' ? this.#content.ticket : undefined;
+    const ticket = step === null || step.$case === 'commit' ? this.#content.ticket : undefined;
     const [key = this.#write.key, ...moreKeys] = keys;
     return new Promise((resolve, reject) => {
       const conditions = {
@@ -282,11 +301,11 @@ export class CommitAttempt {
         reservation,
         mirror,
         ticket,
-        transaction: encodeStep(step),
+        ...(step === null ? {} : { transaction: encodeStep(step) }),
       };
       const init = stepInit(key, this.#write.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
-      this.#port.submit(this.#lastStep, undefined, step.$case === 'commit' ? 'commit' : 'noWait');
+      this.#port.submit(this.#lastStep, undefined, step?.$case === 'commit' ? 'commit' : 'noWait');
     });
   }
 
@@ -321,6 +340,10 @@ function applied(revision: number, findings: readonly MutationResult[]): Attempt
   return { kind: 'completed', result: { applied: true, current: null, revision, failedChecks: [], findings } };
 }
 
+function copyFindings({ findings }: WriteResult): MutationResult[] {
+  return findings.map((one) => ({ ...one, counter: Buffer.from(one.counter) }));
+}
+
 /** Builds the outcome for failed checks, a failed compare-and-swap or a changed range. */
 function conflict(rejected: readonly PartResult[]): AttemptOutcome {
   const failedChecks = rejected
@@ -345,4 +368,9 @@ function classifyError(error: unknown): AttemptOutcome {
 
 function mayHaveApplied(error: unknown): error is SkerryError {
   return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true);
+}
+
+function isCounterError(error: unknown): error is SkerryError {
+  const reason = error instanceof SkerryError ? error.details['reason'] : undefined;
+  return reason === 'NOT_A_COUNTER' || reason === 'COUNTER_OVERFLOW';
 }
