@@ -137,6 +137,7 @@ const busyCauses: ReadonlyMap<string, string> = new Map([
     'clock_unverified',
     'a store rejects writes with a TTL until a majority of the stores agrees on the time (see `skerry cluster health`)',
   ],
+  ['clock_step', 'a store rejects writes with a TTL while it follows a jump of its clock (see its log)'],
   [keyspaceRateLimit, 'the keyspace has reached its request rate limit (see `skerry keyspace limits show`)'],
 ]);
 
