@@ -129,7 +129,7 @@ export class Stage {
   async skerry(command: string, token?: string): Promise<string> {
     const env = { ...process.env, ...this.cluster.environment, SKERRY_TOKEN: token };
     const args = [join(root, 'bin/skerry.js'), ...command.split(' '), '--timeout', '60000'];
-    return (await promisify(execFile)(process.execPath, args, { env })).stdout.trim();
+    return (await promisify(execFile)(process.execPath, args, { env, maxBuffer: Infinity })).stdout.trim();
   }
 
   setNetwork(network: Network): void {
