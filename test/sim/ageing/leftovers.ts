@@ -35,6 +35,8 @@ const lastingTables: readonly string[] = [
   'SlowRequests.#logs',
   'LoadedEntries.#byGroup',
   'StaleReplicas.#dropped',
+  // It has the ids of keyspaces, which can equal those of shards if both counters start near 2^31.
+  'KeyColumns.all',
 ];
 
 const kindNames: Readonly<Record<string, string>> = {
