@@ -315,6 +315,8 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
     const report = view.report(storeId);
     if (report === undefined) continue;
+    // A store that was lost and replaced never updates its last report, and has nothing left to repair.
+    if (view.isDown(storeId) && state.shards.idsOn(storeId).size === 0 && report.contradicted.length === 0) continue;
     // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
     // running.
     const staysInMaintenance =
