@@ -6,6 +6,7 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,6 +27,10 @@ type batchStream struct {
 	ctx                context.Context
 	end                context.CancelCauseFunc
 
+	// After a refusal and until the queue moves, calls with at most refusedTimeout are refused without the mutex.
+	// Thousands of callers would otherwise wait for it ahead of the sender and the receiver.
+	refusedTimeout, refusals atomic.Int64
+
 	mutex sync.Mutex
 	// queue has the operations that have not been sent, and sent has those that await a response.
 	queue    list.List
@@ -45,6 +50,16 @@ func newBatchStream(conn *connection, clusterID, storeID uint64) *batchStream {
 	go s.receive()
 	go s.supervise()
 	return s
+}
+
+// refusesAtOnce says whether the queue is known to be too long for an operation, and records the refusal.
+func (s *batchStream) refusesAtOnce(op *operation, now time.Time) bool {
+	refused := time.Duration(s.refusedTimeout.Load())
+	if refused == 0 || op.mayBeApplied || op.isContinued || op.deadline.Sub(now) > refused {
+		return false
+	}
+	s.refusals.Add(1)
+	return true
 }
 
 // attempt sends an operation and waits for the outcome. The result is nil if the operation has succeeded.
@@ -83,10 +98,13 @@ func (s *batchStream) enqueue(op *operation) bool {
 		op.queued = s.queue.PushFront(op)
 		return true
 	}
-	if s.queue.Len() >= waitingCallsMin {
+	if s.queue.Len() >= waitingCallsMin && !op.isContinued {
 		op.queuedAt = time.Now()
-		if !s.shedder.admits(op.deadline.Sub(op.queuedAt), s.queue.Len(), len(s.sent), op.queuedAt) {
+		s.shedder.observeProcess(op.pendingCalls)
+		if timeout := op.deadline.Sub(op.queuedAt); !s.shedder.admits(timeout, s.queue.Len(), len(s.sent), op.queuedAt) {
 			s.shedder.recordDropped(op.queuedAt)
+			// Calls with the same timeout have slightly different times left.
+			s.refusedTimeout.Store(int64(timeout + allowedWait(timeout)))
 			return false
 		}
 	}
@@ -130,10 +148,14 @@ func (s *batchStream) complete(op *operation, f *failure) {
 	if op.queued != nil {
 		s.queue.Remove(op.queued)
 	} else {
-		if len(s.sent) == streamOpsMax {
+		if s.queue.Len() > 0 {
 			s.wakeSender()
 		}
 		delete(s.sent, op.id)
+	}
+	if s.refusedTimeout.Load() != 0 {
+		s.refusedTimeout.Store(0)
+		s.shedder.dropped += int(s.refusals.Swap(0))
 	}
 	op.queued, op.id = nil, 0
 	s.conn.calls.Add(-1)
@@ -164,17 +186,18 @@ func (s *batchStream) nextMessage(sizeHint int) []byte {
 	defer s.mutex.Unlock()
 	now := time.Now()
 	s.dropStale(now)
-	count := min(s.queue.Len(), streamOpsMax-len(s.sent), batchOpsMax)
-	if count == 0 {
+	count := min(s.queue.Len(), s.shedder.limitRunning(streamOpsMin, streamOpsMax)-len(s.sent), batchOpsMax)
+	if count <= 0 {
 		return nil
 	}
 	message := appendRequestHeader(make([]byte, 0, sizeHint), s.clusterID, s.storeID)
-	for ; count > 0 && len(message) < batchBytesTarget; count-- {
+	for ; count > 0 && s.queue.Len() > 0 && len(message) < batchBytesTarget; count-- {
 		op := s.queue.Remove(s.queue.Front()).(*operation)
 		s.lastID++
 		op.queued, op.id, op.sentAt = nil, s.lastID, now
 		s.sent[op.id] = op
 		message = appendOp(message, op, now)
+		s.dropStale(now)
 	}
 	return message
 }

@@ -98,7 +98,7 @@ func (c *Client) commitAtLeader(ctx context.Context, w *commit) (*gatewaypb.Writ
 		command.Checks = append(command.Checks, &kvpb.Check{Key: check.Key, Revision: check.Revision})
 		op.atomicKeys = append(op.atomicKeys, check.Key)
 	}
-	op.key = append(op.key[:hashBytes], op.atomicKeys[0]...)
+	op.key, op.isContinued = append(op.key[:hashBytes], op.atomicKeys[0]...), w.isTransaction && w.ownChecks > 0
 	var err error
 	if op.mutation, err = proto.Marshal(&command); err != nil {
 		return nil, &Error{Code: ErrInternal, Message: err.Error(), cause: err}

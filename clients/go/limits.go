@@ -45,6 +45,9 @@ const (
 	pendingCallsDefault = 250_000
 	// streamOpsMax bounds the operations that await a response from one store. The others wait in the client.
 	streamOpsMax = 4096
+	// While its queue grows, a stream sends only what the store serves within runningMax, but at least streamOpsMin.
+	streamOpsMin = 512
+	runningMax   = 250 * time.Millisecond
 	// batchOpsMax bounds a message, because with larger ones client and store alternate instead of overlap.
 	batchOpsMax = 128
 	// batchBytesTarget is the size at which a message is sent. One large operation may exceed it.
@@ -57,6 +60,12 @@ const (
 	overloadTimeoutDivisor = 5
 	overloadGrowthDivisor  = 32
 	overloadGap            = time.Second
+	// With more than floodCalls pending in the client, floodGrowth suffices, unless the timeout is above the default.
+	floodCalls  = 110_000
+	floodGrowth = 300 * time.Millisecond
+	// One in shedPauseDivisor refusals takes shedPause, so that callers that retry at once leave CPU for the others.
+	shedPauseDivisor = 8
+	shedPause        = shedPauseDivisor * retryDelayFirst
 	// overloadInterval is how often the growth and the service rate are sampled.
 	overloadInterval    = 100 * time.Millisecond
 	serviceRateHalfLife = 250 * time.Millisecond

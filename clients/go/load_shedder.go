@@ -23,6 +23,13 @@ type loadShedder struct {
 	// growth is the length of the period in which high has been rising, and calm is the time since its last rise.
 	isGrowing    bool
 	growth, calm time.Duration
+	// isFlooded is set for the rest of that period once the pending calls saturate the process.
+	isFlooded bool
+}
+
+// observeProcess is told the pending calls of all queues, because they share the memory and the scheduler.
+func (s *loadShedder) observeProcess(pendingCalls int64) {
+	s.isFlooded = s.isFlooded || pendingCalls > floodCalls && s.growth >= floodGrowth
 }
 
 // admits says whether a call may join a queue of this length. running calls have left the queue.
@@ -43,8 +50,17 @@ func (s *loadShedder) hasWaitedTooLong(timeout, waited time.Duration, waiting in
 
 func (s *loadShedder) isOverloaded(timeout time.Duration, waiting int) bool {
 	sustained := timeout / overloadTimeoutDivisor
-	return s.isGrowing && waiting >= s.waitingMin && s.growth > sustained &&
-		float64(s.unserved) > s.servedPerSecond*sustained.Seconds()
+	hasLasted := s.growth > sustained || s.isFlooded && timeout <= timeoutDefault
+	return hasLasted && s.isGrowing && waiting >= s.waitingMin && float64(s.unserved) > s.servedPerSecond*sustained.Seconds()
+}
+
+// limitRunning returns how many calls may be at the server. While the queue grows, more would only wait there, where
+// they delay the renewals of locks and cannot be dropped.
+func (s *loadShedder) limitRunning(least, most int) int {
+	if s.growth == 0 {
+		return most
+	}
+	return min(max(int(s.servedPerSecond*runningMax.Seconds()), least), most)
 }
 
 func allowedWait(timeout time.Duration) time.Duration {
@@ -76,7 +92,7 @@ func (s *loadShedder) endIntervalIfDue(now time.Time) {
 		}
 		s.isGrowing, s.calm = true, 0
 	} else if s.calm += elapsed; s.isGrowing && s.calm > overloadGap {
-		s.isGrowing, s.growth, s.high, s.dropped = false, 0, max(0, s.high-s.dropped), 0
+		s.isGrowing, s.isFlooded, s.growth, s.high, s.dropped = false, false, 0, max(0, s.high-s.dropped), 0
 	}
 	s.earlierHigh, s.intervalStart, s.servedInInterval, s.droppedInInterval = s.high, now, 0, 0
 }
@@ -84,9 +100,12 @@ func (s *loadShedder) endIntervalIfDue(now time.Time) {
 // shedLimit is Details["limit"] of a call that an overloaded queue has refused, here or in a gateway.
 const shedLimit = "waitingMarginMs"
 
+// shedDetails is shared, because a map for each refusal would double its cost.
+var shedDetails = map[string]string{"limit": shedLimit}
+
 func shedError() *Error {
 	const message = "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later"
-	return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true, Details: map[string]string{"limit": shedLimit}}
+	return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true, Details: shedDetails}
 }
 
 func (e *Error) isShed() bool {

@@ -106,7 +106,7 @@ func (l *localAttempt) fetch(keys [][]byte) ([]*gatewaypb.GetResponse, error) {
 func (l *localAttempt) fetchOne(key []byte) (*gatewaypb.GetResponse, error) {
 	op := operations.Get().(*operation)
 	defer op.recycle()
-	op.key = append(op.key[:hashBytes], key...)
+	op.key, op.isContinued = append(op.key[:hashBytes], key...), len(l.keys) > 0
 	if err := l.client.execute(l.ctx, op); err != nil || !op.entry.Exists() {
 		return new(gatewaypb.GetResponse), err
 	}

@@ -2,6 +2,7 @@ package skerry
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -92,4 +93,41 @@ func TestACallThatTwoStoresShedFails(t *testing.T) {
 	}
 	e := expectError(t, receive(t, result), ErrClientOverloaded)
 	expect(t, [2]bool{e.Retryable, e.MayBeApplied}, [2]bool{true, false})
+}
+
+func TestAFloodIsShedSoonerAndLimitsTheRunningCalls(t *testing.T) {
+	s, now := loadShedder{waitingMin: waitingCallsMin}, time.UnixMilli(0)
+	expect(t, s.limitRunning(streamOpsMin, streamOpsMax), streamOpsMax)
+	for interval := range 6 {
+		s.observeProcess(floodCalls)
+		expect(t, s.admits(timeoutDefault, 10_000*interval, 0, now), true)
+		now = now.Add(overloadInterval)
+		s.recordServed(100, now)
+	}
+	expect(t, s.limitRunning(streamOpsMin, streamOpsMax), streamOpsMin)
+	s.observeProcess(floodCalls + 1)
+	expect(t, []bool{s.admits(timeoutDefault, 60_000, 0, now), s.admits(time.Minute, 60_000, 0, now)}, []bool{false, true})
+}
+
+func TestATransactionThatHasReadIsNotShed(t *testing.T) {
+	cluster := startFakeCluster(t)
+	client := cluster.connect(Config{})
+	result := start(func() error {
+		_, err := Update(t.Context(), client, "a", func(context.Context, int, bool) (int, error) {
+			client.stores.byID[1].stream.Load().refusedTimeout.Store(int64(time.Hour))
+			if _, err := client.Get(t.Context(), "b"); !errors.Is(err, ErrClientOverloaded) {
+				t.Errorf("a new call was not refused: %v", err)
+			}
+			return 1, nil
+		})
+		return err
+	})
+	cluster.nextOp().find(5)
+	cluster.nextOp().succeed()
+	check(t, receive(t, result))
+
+	// The queue has moved, so it accepts calls again.
+	result = startDelete(t.Context(), client, "b")
+	cluster.nextOp().succeed()
+	check(t, receive(t, result))
 }

@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -24,6 +25,10 @@ type operation struct {
 	isFence    bool
 	deadline   time.Time
 	keyspace   *keyspace
+	// isContinued marks a later request of a transaction. It is not shed, because that would waste the earlier ones.
+	isContinued bool
+	// pendingCalls is the number of calls in the client when this one began.
+	pendingCalls int64
 
 	sessionID uint64
 	ticket    ticket
@@ -84,7 +89,7 @@ func (op *operation) becomeFence() {
 // execute runs an operation until it succeeds, fails permanently or runs out of time.
 func (c *Client) execute(ctx context.Context, op *operation) error {
 	defer c.pendingCalls.Add(-1)
-	if c.pendingCalls.Add(1) > int64(c.config.MaxPendingCalls) {
+	if op.pendingCalls = c.pendingCalls.Add(1); op.pendingCalls > int64(c.config.MaxPendingCalls) {
 		message := fmt.Sprintf("%d calls are in progress: wait for some, or raise Config.MaxPendingCalls", c.config.MaxPendingCalls)
 		return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true}
 	}
@@ -121,8 +126,9 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 			return nil
 		}
 		if f == shedFailure {
-			// A caller that retries at once must not take the CPU from the calls that were accepted.
-			sleep(ctx, c.ctx.Done(), retryDelayFirst)
+			if rand.IntN(shedPauseDivisor) == 0 {
+				sleep(ctx, c.ctx.Done(), min(shedPause, op.deadline.Sub(now)))
+			}
 			return shedError()
 		}
 		rule := retryTable[f.kind]
@@ -228,6 +234,9 @@ func (c *Client) attempt(ctx context.Context, op *operation, now time.Time) *fai
 	for {
 		if op.route = op.keyspace.find(op.sortKey); op.route == nil {
 			op.route, now = op.keyspace.fetchRoute(ctx, op.sortKey, op.deadline), time.Now()
+		}
+		if op.route != nil && c.stores.refusesAtOnce(op, now) {
+			return shedFailure
 		}
 		if op.route == nil || op.mutation == nil || c.session.beginAttempt(&op.ticket, op.route.writes, now) {
 			break

@@ -102,6 +102,18 @@ func (s *storeSet) chooseFor(r *route, last uint64) *store {
 	return s.next(r.voters, slices.Index(r.voters, last)+1)
 }
 
+// refusesAtOnce asks the stream to the leader of an operation's route, before the operation takes any mutex.
+func (s *storeSet) refusesAtOnce(op *operation, now time.Time) bool {
+	s.mutex.RLock()
+	leader := s.byID[op.route.leader]
+	s.mutex.RUnlock()
+	if leader == nil {
+		return false
+	}
+	stream := leader.stream.Load()
+	return stream != nil && stream.refusesAtOnce(op, now)
+}
+
 // chooseAny returns the store after last, or a random one if last is 0, and the number of stores.
 func (s *storeSet) chooseAny(last uint64) (*store, int) {
 	s.mutex.RLock()

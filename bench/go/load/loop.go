@@ -39,6 +39,8 @@ type recorder struct {
 	request    request
 	start, end time.Time
 	value      []byte
+	// hasOwnTimeout is set for a client that needs no deadline in its context.
+	hasOwnTimeout bool
 
 	mutex     sync.Mutex
 	filled    int
@@ -117,8 +119,12 @@ func (r *recorder) runAtRate(call callFunc) *recorder {
 		}
 		time.Sleep(time.Until(due))
 		calls.Go(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
-			defer cancel()
+			ctx := context.Background()
+			if !r.hasOwnTimeout {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, callTimeout)
+				defer cancel()
+			}
 			err := call(ctx, caller, key)
 			r.record(due, time.Now(), err)
 		})

@@ -36,6 +36,7 @@ func (s skerryClient) run(r request) (*recorder, error) {
 
 func (s skerryClient) runOperation(r request) (*recorder, error) {
 	run := newRecorder(r)
+	run.hasOwnTimeout = true
 	put := func(ctx context.Context, _, key int) error {
 		_, err := s.client.Put(ctx, string(appendKey(nil, key)), run.value)
 		return err
