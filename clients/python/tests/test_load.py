@@ -8,7 +8,7 @@ from clusters import eventually, raises
 from fake_cluster import FakeCluster
 
 from skerry import _limits as limits
-from skerry._load import CallGates, WaitQueue
+from skerry._load import CallGates, LoadShedder, Refusals, WaitQueue
 from skerry._proto import kv_pb2 as kv
 from skerry._runtime import now
 
@@ -36,9 +36,53 @@ async def test_only_sustained_overload_is_shed() -> None:
     assert simulate(20, lambda _, waiting: 8000 - waiting)[0] == 0
 
 
+def find_refusing_iterations(arrivals: list[int]) -> list[bool]:
+    """Each arrival keeps the event loop busy for 50 microseconds, and no response is read meanwhile."""
+    shedder, time, waiting, refusing = LoadShedder(limits.WAITING_CALLS_MIN), 0.0, 0, []
+    for count in arrivals:
+        shedder.tick_scheduled_at, time = time, time + count * 50e-6
+        admitted = sum(shedder.admits(10, waiting + at, 0, time) for at in range(count))
+        waiting += admitted
+        refusing.append(admitted < count)
+        shedder.record_tick(time)
+    return refusing
+
+
+def test_a_flood_is_shed_however_long_the_iterations_of_the_loop_take() -> None:
+    assert find_refusing_iterations([2500, 5000, 10_000, 30_000, 30_000]) == [False, False, False, True, True]
+    assert not any(find_refusing_iterations([5000] * 6))
+    assert not any(find_refusing_iterations([100_000]))
+
+
+async def test_refusals_spare_the_loop_and_a_transaction_that_has_read(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    update = asyncio.create_task(fake.client.update("a", lambda _: 1))
+    read, blocking = await fake.next_op(), asyncio.create_task(fake.client.put("b", 1))
+    blocking_op = await fake.next_op()
+    monkeypatch.setattr(limits, "IN_FLIGHT_BYTES_MAX", 1)
+    monkeypatch.setattr(LoadShedder, "admits", lambda *_: False)
+
+    # The last value is refused before its encoding could fail.
+    values = [*range(limits.REFUSALS_IN_A_ROW), object()]
+    for put in [asyncio.create_task(fake.client.put("c", value)) for value in values]:
+        with raises("CLIENT_OVERLOADED"):
+            await put
+
+    fake.succeed(read)
+    while not any(store._queue.waiters for store in fake.client._cluster.stores.values()):
+        assert not update.done()
+        with raises("CLIENT_OVERLOADED"):
+            await fake.client.get("d")
+    fake.succeed(blocking_op)
+    fake.succeed(await fake.next_op())
+    assert await update == 1
+    await blocking
+
+
 async def test_a_hot_key_waits_at_a_gate_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "GATE_LATENCY_TARGET", 3600)
-    gates, entered, finish = CallGates(), list[int](), asyncio.Event()
+    gates, entered, finish = CallGates(Refusals()), list[int](), asyncio.Event()
 
     async def call(number: int, key: bytes, timeout: float = 60) -> None:
         async with gates.entered(now() + timeout, [key]):

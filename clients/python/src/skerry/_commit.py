@@ -83,8 +83,9 @@ class Commit:
         for check in self._checks:
             command.checks.add(key=check.key, revision=check.revision)
         command.report = not self._write.is_transaction and any(one.HasField("increment") for one in self._mutations)
-        keys = self._keys
-        result = (await self._gateway.router.execute(keys[0], command, self._size, deadline - now(), keys)).write
+        keys, router = self._keys, self._gateway.router
+        is_continued = self._write.is_transaction and bool(self._write.checks)
+        result = (await router.execute(keys[0], command, self._size, deadline - now(), keys, is_continued)).write
         if not result.applied:
             return pb.WriteResponse(failed_checks=result.failed_checks) if result.failed_checks else None
         response = pb.WriteResponse(applied=True, revision=result.revision)

@@ -38,7 +38,7 @@ class Gateway:
         """It serves the commits and reads that need no gateway."""
         self.tickets = Tickets(cluster)
         self.contention = Contention()
-        self.gates = CallGates()
+        self.gates = CallGates(router.refusals)
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)
 
@@ -91,12 +91,9 @@ class Gateway:
         """
         deadline = now() + timeout
         await self.cluster.open(deadline)
-
-        async def call() -> bytes:
-            async with nullcontext() if method in _URGENT_METHODS else self.gates.entered(deadline):
-                return await self._call(method, request, deadline, is_write, each, is_repeatable)
-
-        return response_type.FromString(await self.cluster.tasks.run(call(), is_write))
+        async with nullcontext() if method in _URGENT_METHODS else self.gates.entered(deadline):
+            call = self._call(method, request, deadline, is_write, each, is_repeatable)
+            return response_type.FromString(await self.cluster.tasks.run(call, is_write))
 
     async def _call(
         self, method: str, request: Message, deadline: float, is_write: bool, each: float, is_repeatable: bool

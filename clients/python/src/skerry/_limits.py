@@ -58,6 +58,10 @@ QUEUED_BYTES_MAX = 256 * 1024 * 1024
 OPERATION_OVERHEAD_BYTES = 1024
 # What may be in flight to one store. It is below the 4,096 sequences that a shard keeps for a session.
 IN_FLIGHT_OPERATIONS_MAX = 2048
+# While the calls for a store keep growing, it gets only those that it serves within RUNNING_MAX, but at least
+# the minimum.
+IN_FLIGHT_OPERATIONS_MIN = 256
+RUNNING_MAX = 0.25
 IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
 # While a write with an unknown outcome is retried, no write to its shard may be numbered this much later.
 SESSION_SEQUENCES_MAX = 4096
@@ -66,6 +70,8 @@ SESSION_SEQUENCES_MAX = 4096
 OVERLOAD_TIMEOUT_SHARE = 1 / 5
 OVERLOAD_GROWTH_SHARE_MIN = 1 / 32
 OVERLOAD_GAP = 1.0
+# One interval adds at most this to the gap, because no call can arrive while the process drops a backlog.
+CALM_INTERVAL_MAX = OVERLOAD_GAP / 4
 # How often the growth and the service rate are sampled, and the half-life of old samples of the rate.
 OVERLOAD_INTERVAL = 0.1
 SERVICE_RATE_HALF_LIFE = 0.25
@@ -77,6 +83,11 @@ WAITING_CALLS_MIN = 64
 WAITING_MAX = 0.1
 WAITING_SHARE_MAX = 1 / 10
 WAITING_DROP_FACTOR = 5
+# The callers saturate the event loop once the growth has increased by this factor in so many late ticks.
+FLOOD_TICKS = 2
+FLOOD_FACTOR = 1.5
+# After this many refusals in a row, the other calls of that iteration of the event loop are refused at once.
+REFUSALS_IN_A_ROW = 16
 # The running calls of the Gateway service follow the latency target, within these bounds.
 GATE_CALLS_MIN = 64
 GATE_CALLS_MAX = 4096
@@ -88,6 +99,8 @@ BATCH_OPERATIONS_MAX = 256
 BATCH_BYTES_TARGET = 1024 * 1024
 # The resolution of deadlines. One timer for each store costs much less than one for each operation.
 TICK = 0.025
+# A tick that takes this long shows that the event loop is busy.
+LATE_TICK = 4 * TICK
 # How long a call of the blocking client can delay the handler of a signal.
 SIGNAL_CHECK_INTERVAL = 0.1
 # How long an operation waits at a store before it is retried at the shard's new leader.

@@ -5,6 +5,7 @@ import math
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from typing import NoReturn
 
 from skerry import _limits as limits
 from skerry._errors import SkerryError, timeout_error
@@ -33,6 +34,8 @@ class LoadShedder:
 
     def __init__(self, waiting_min: int) -> None:
         """`waiting_min` calls may always wait."""
+        self.tick_scheduled_at = math.inf
+        """While the tick of the queue is overdue, the loop is busy, and no gap in the arrivals counts."""
         self._waiting_min = waiting_min
         # The unserved calls are those that are pending, were refused or have timed out.
         self._dropped = self._unserved = self._high = self._earlier_high = 0
@@ -42,19 +45,47 @@ class LoadShedder:
         # The length of the period in which the high has been rising, and the time since its last rise.
         self._growth: float | None = None
         self._calm = 0.0
+        # The high at the last tick, its rise at the last late one, and the rises in a row that were larger.
+        self._busy_high, self._busy_rise, self._flood_ticks = 0, math.inf, 0
 
     def admits(self, timeout: float, waiting: int, running: int, time: float) -> bool:
         """Whether a call may join a queue of this length. A refusal is recorded."""
-        if time - self._last_arrival > limits.OVERLOAD_GAP:
-            # The high of an earlier load would hide the growth of this one.
-            self._dropped = self._high = self._earlier_high = 0
-            self._growth = None
-        self._last_arrival, self._unserved = time, waiting + running + self._dropped
-        self._high = max(self._high, self._unserved)
+        self.record_pending(waiting + running, time)
         if self._is_overloaded(timeout, waiting) and waiting > self._served_per_second * _allowed_wait(timeout):
             self.record_dropped(time)
             return False
         return True
+
+    def record_pending(self, count: int, time: float) -> None:
+        if min(time, self.tick_scheduled_at) - self._last_arrival > limits.OVERLOAD_GAP:
+            # The high of an earlier load would hide the growth of this one.
+            self._end_growth(0)
+        self._last_arrival, self._unserved = time, count + self._dropped
+        self._high = max(self._high, self._unserved)
+
+    def limit_running(self, least: int, most: int) -> int:
+        """While the queue grows, more calls would only wait at the server, where they delay renewals."""
+        return min(max(int(self._served_per_second * limits.RUNNING_MAX), least), most) if self._growth else most
+
+    def record_tick(self, time: float) -> None:
+        """Detects a flood, which counts as an overload at once.
+
+        In a flood, the longer an iteration of the event loop takes, the more calls arrive in the next one. A
+        burst does not behave so, even if it is started in parts.
+        """
+        busy, self.tick_scheduled_at = time - self.tick_scheduled_at, math.inf
+        if busy <= limits.LATE_TICK:
+            self._busy_high = self._high
+            return
+        self._last_arrival = min(time, self._last_arrival + busy)
+        rise, self._busy_high = self._high - self._busy_high, self._high
+        if rise <= 0:
+            return
+        if self._flood_ticks < limits.FLOOD_TICKS:
+            self._flood_ticks = self._flood_ticks + 1 if rise > self._busy_rise * limits.FLOOD_FACTOR else 0
+        self._busy_rise = rise
+        # A saturated process reads few responses, which must not look like a stall.
+        self._end_interval_if_due(time)
 
     def has_waited_too_long(self, timeout: float, waited: float, waiting: int) -> bool:
         """`timeout` is the time that the call had when it joined the queue."""
@@ -64,9 +95,9 @@ class LoadShedder:
         self._served_in_interval += count
         self._end_interval_if_due(time)
 
-    def record_dropped(self, time: float) -> None:
-        self._dropped += 1
-        self._dropped_in_interval += 1
+    def record_dropped(self, time: float, count: int = 1) -> None:
+        self._dropped += count
+        self._dropped_in_interval += count
         if self._dropped_in_interval >= limits.OVERLOAD_DROPS_MIN:
             self._end_interval_if_due(time)
 
@@ -74,7 +105,12 @@ class LoadShedder:
         if self._growth is None or waiting < self._waiting_min:
             return False
         sustained = timeout * limits.OVERLOAD_TIMEOUT_SHARE
-        return self._growth > sustained and self._unserved > self._served_per_second * sustained
+        is_flooded = self._flood_ticks >= limits.FLOOD_TICKS and timeout <= limits.TIMEOUT_DEFAULT
+        return (is_flooded or self._growth > sustained) and self._unserved > self._served_per_second * sustained
+
+    def _end_growth(self, high: int) -> None:
+        self._high = self._earlier_high = self._busy_high = high
+        self._growth, self._dropped, self._busy_rise, self._flood_ticks = None, 0, math.inf, 0
 
     def _end_interval_if_due(self, time: float) -> None:
         elapsed = time - self._interval_start
@@ -86,11 +122,53 @@ class LoadShedder:
             added = self._calm + min(elapsed, limits.OVERLOAD_GAP)
             self._growth, self._calm = 0 if self._growth is None else self._growth + added, 0
         elif self._growth is not None:
-            self._calm += elapsed
+            self._calm += min(elapsed, limits.CALM_INTERVAL_MAX)
             if self._calm > limits.OVERLOAD_GAP:
-                self._growth, self._high, self._dropped = None, max(0, self._high - self._dropped), 0
+                self._end_growth(max(0, self._high - self._dropped))
         self._earlier_high, self._interval_start = self._high, time
         self._served_in_interval = self._dropped_in_interval = 0
+
+
+class Refusals:
+    """Refuses calls before they are encoded, because encoding the excess would saturate the event loop.
+
+    No queue moves while new calls run one after another. After several refusals in a row, the other calls of
+    that iteration of the loop would therefore be refused too.
+    """
+
+    def __init__(self) -> None:
+        self.timeout = -math.inf
+        """A new call with at most this timeout must await refuse()."""
+        self._in_a_row = self._unrecorded = 0
+        self._shedders: set[LoadShedder] = set()
+        self._last_task: asyncio.Task[object] | None = None
+
+    def record_admitted(self) -> None:
+        self._in_a_row = 0
+
+    def record_refused(self, shedder: LoadShedder, timeout: float) -> None:
+        if not self._shedders:
+            asyncio.get_running_loop().call_soon(self._end_iteration)
+        self._shedders.add(shedder)
+        self._in_a_row += 1
+        self._unrecorded -= 1
+        if self._in_a_row >= limits.REFUSALS_IN_A_ROW:
+            # The call has used a little of its time.
+            self.timeout = timeout + _allowed_wait(timeout)
+
+    async def refuse(self) -> NoReturn:
+        self._unrecorded += 1
+        task, self._last_task = self._last_task, asyncio.current_task()
+        if task is self._last_task:
+            # A caller that retries at once must not block the event loop.
+            await asyncio.sleep(0)
+        raise shed_error()
+
+    def _end_iteration(self) -> None:
+        for shedder in self._shedders:
+            shedder.record_dropped(now(), self._unrecorded // len(self._shedders))
+        self._shedders.clear()
+        self.timeout, self._in_a_row, self._unrecorded, self._last_task = -math.inf, 0, 0, None
 
 
 class WaitQueue:
@@ -102,7 +180,10 @@ class WaitQueue:
         self._expired_at = 0.0
 
     def join(self, size: int, deadline: float, time: float) -> asyncio.Future[bool]:
-        """The result is true when it is the call's turn, and false after its deadline or turn_away()."""
+        """The result is true when it is the call's turn, and false after its deadline or turn_away().
+
+        A call that joins at an infinite time never counts as having waited too long.
+        """
         turn: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self.waiters.append((turn, size, time, deadline))
         return turn
@@ -146,9 +227,9 @@ class CallGate:
     unavailable shard do not hold up the others. It is half of them while that is high.
     """
 
-    def __init__(self, calls_min: int) -> None:
+    def __init__(self, calls_min: int, refusals: Refusals) -> None:
         """`calls_min` calls may always run, and as many may always wait."""
-        self._calls_min = calls_min
+        self._calls_min, self._refusals = calls_min, refusals
         self._queue = WaitQueue(calls_min)
         self._running = self._limit = 0
         self._latencies: list[float] = []
@@ -172,7 +253,9 @@ class CallGate:
             self._progress_at = time
             return
         if not queue.shedder.admits(deadline - time, len(queue.waiters), self._running, time):
-            raise shed_error()
+            self._refusals.record_refused(queue.shedder, deadline - time)
+            await self._refusals.refuse()
+        self._refusals.record_admitted()
         turn = queue.join(0, deadline, time)
         self._admit_waiters()
         try:
@@ -207,15 +290,16 @@ class CallGate:
         while self._has_capacity() and self._queue.admit(now()) is not None:
             self._running += 1
         if self._queue.waiters and not self._is_ticking:
-            self._is_ticking = True
+            self._is_ticking, self._queue.shedder.tick_scheduled_at = True, now()
             asyncio.get_running_loop().call_later(limits.TICK, self._tick, now())
 
     def _tick(self, scheduled_at: float) -> None:
         self._is_ticking = False
+        self._queue.shedder.record_tick(now())
         self._queue.expire(now())
         # A busy store would have finished some calls, so they wait for something else. A late tick means that
         # this process is the busy one.
-        if now() - scheduled_at > 4 * limits.TICK:
+        if now() - scheduled_at > limits.LATE_TICK:
             self._progress_at = now()
         elif now() - self._progress_at >= limits.GATE_LATENCY_TARGET:
             self._limit, self._progress_at = 2 * self._running, now()
@@ -225,8 +309,9 @@ class CallGate:
 class CallGates:
     """Updates that follow another one of their key have their own gate, so a hot key harms no other."""
 
-    def __init__(self) -> None:
-        self._ordinary, self._contended = CallGate(limits.GATE_CALLS_MIN), CallGate(limits.CONTENDED_CALLS_MIN)
+    def __init__(self, refusals: Refusals) -> None:
+        self._ordinary = CallGate(limits.GATE_CALLS_MIN, refusals)
+        self._contended = CallGate(limits.CONTENDED_CALLS_MIN, Refusals())
         self._entering: Counter[bytes] = Counter()
 
     @asynccontextmanager

@@ -70,7 +70,8 @@ class LocalAttempt:
         return await asyncio.gather(*map(self._fetch_one, keys))
 
     async def _fetch_one(self, key: bytes) -> pb.GetResponse:
-        row = (await self._gateway.router.execute(key, None, 0, self._deadline - now())).get.row
+        reading = self._gateway.router.execute(key, None, 0, self._deadline - now(), is_continued=bool(self._results))
+        row = (await reading).get.row
         return pb.GetResponse(entry=message_from_row(key, row) if row else None)
 
     def _compare(self, keys: list[bytes], current: Iterable[pb.GetResponse]) -> None:

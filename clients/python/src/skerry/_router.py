@@ -7,7 +7,7 @@ from skerry import _limits as limits
 from skerry._cluster import Cluster
 from skerry._errors import SkerryError, closed_error, final_error, timeout_error
 from skerry._keys import hash_prefix
-from skerry._load import shed_error
+from skerry._load import Refusals
 from skerry._proto.kv_pb2 import BatchResult, Check, WriteCommand
 from skerry._retry import RULES, Failure, classify
 from skerry._routes import Shard
@@ -35,18 +35,27 @@ _FIRST_ATTEMPT = Retries()
 
 class Router:
     def __init__(self, cluster: Cluster) -> None:
+        self.refusals = Refusals()
         self._cluster = cluster
         self._session = Session()
         self._allocation: asyncio.Task[None] | None = None
         self._queued_bytes = 0
 
     async def execute(
-        self, key: bytes, write: WriteCommand | None, size: int, timeout: float, atomic_keys: Sequence[bytes] = ()
+        self,
+        key: bytes,
+        write: WriteCommand | None,
+        size: int,
+        timeout: float,
+        atomic_keys: Sequence[bytes] = (),
+        is_continued: bool = False,
     ) -> BatchResult:
         """Applies a write to the key, or without one reads the key. `size` is that of the written value.
 
         `atomic_keys` has all keys of an atomic write. Its result is empty if it was not applied and never
         will be, although no check is known to have failed. That happens if the keys are in several shards.
+
+        A later request of a transaction `is_continued`. Shedding it would waste the earlier ones.
         """
         cluster, session = self._cluster, self._session
         deadline = now() + timeout
@@ -80,15 +89,15 @@ class Router:
                     await self._wait_for_route(sort_key, state, deadline)
                 # A retry does not queue, because its shard remembers only a limited number of later writes.
                 elif store.is_full() and store is not admitted_at and not state.may_be_applied:
-                    if not store.admits(deadline):
-                        # A caller that retries at once must not block the event loop.
-                        await asyncio.sleep(0)
-                        raise shed_error()
-                    admitted_at = store if await store.wait_for_capacity(size, deadline) else None
+                    if not is_continued and not store.admits(deadline, self.refusals):
+                        await self.refusals.refuse()
+                    self.refusals.record_admitted()
+                    admitted_at = store if await store.wait_for_capacity(size, deadline, is_continued) else None
                 elif sequence == 0 and session.retried and write is not None and session.would_evict_retry(shard):
                     admitted_at = None
                     await back_off(0, deadline, at_least=limits.TICK)
                 else:
+                    self.refusals.record_admitted()
                     if write is not None:
                         if sequence == 0:
                             sequence, numbered_at = session.begin(shard, sort_key), now()

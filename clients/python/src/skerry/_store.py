@@ -1,6 +1,7 @@
 """The connection to one store, and its batch stream. It carries single attempts, and never retries."""
 
 import asyncio
+import math
 from collections import deque
 from typing import TypeAlias
 
@@ -9,7 +10,7 @@ from google.protobuf.message import Message
 
 from skerry import _limits as limits
 from skerry._liveness import Liveness
-from skerry._load import WaitQueue
+from skerry._load import Refusals, WaitQueue
 from skerry._proto.kv_pb2 import BatchOp, BatchRequest, BatchResponse, BatchResult, WriteCommand
 from skerry._retry import Failure
 from skerry._routes import Shard
@@ -59,6 +60,7 @@ class Store:
         # All attempts without an outcome, and the ids of those that have not been written.
         self._attempts: dict[int, Attempt] = {}
         self._unsent: deque[int] = deque()
+        self._attempts_max = limits.IN_FLIGHT_OPERATIONS_MAX
         self._bytes = 0
         self._has_unsent = asyncio.Event()
         self._queue = WaitQueue(limits.WAITING_CALLS_MIN)
@@ -90,19 +92,22 @@ class Store:
 
     def is_full(self) -> bool:
         return (
-            len(self._attempts) >= limits.IN_FLIGHT_OPERATIONS_MAX
+            len(self._attempts) >= self._attempts_max
             or self._bytes >= limits.IN_FLIGHT_BYTES_MAX
             or bool(self._queue.waiters)
         )
 
-    def admits(self, deadline: float) -> bool:
+    def admits(self, deadline: float, refusals: Refusals) -> bool:
         """Whether an operation may wait for capacity. If not, it must be refused."""
-        time = now()
-        return self._queue.shedder.admits(deadline - time, len(self._queue.waiters), len(self._attempts), time)
+        time, shedder = now(), self._queue.shedder
+        if shedder.admits(deadline - time, len(self._queue.waiters), len(self._attempts), time):
+            return True
+        refusals.record_refused(shedder, deadline - time)
+        return False
 
-    def wait_for_capacity(self, size: int, deadline: float) -> asyncio.Future[bool]:
+    def wait_for_capacity(self, size: int, deadline: float, is_continued: bool) -> asyncio.Future[bool]:
         """The result is true in the caller's turn, and false after the deadline or a lost connection."""
-        return self._queue.join(size, deadline, now())
+        return self._queue.join(size, deadline, math.inf if is_continued else now())
 
     def send(self, shard: Shard, request: bytes | WriteCommand, size: int, deadline: float) -> asyncio.Future[Outcome]:
         """Sends a get of a key, or a write. Cancelling the future withdraws an attempt that is unsent."""
@@ -222,20 +227,20 @@ class Store:
 
     def _admit_waiters(self) -> None:
         count, size, time = len(self._attempts), self._bytes, now()
-        while count < limits.IN_FLIGHT_OPERATIONS_MAX and size < limits.IN_FLIGHT_BYTES_MAX:
+        while count < self._attempts_max and size < limits.IN_FLIGHT_BYTES_MAX:
             if (admitted_size := self._queue.admit(time)) is None:
                 return
             count, size = count + 1, size + admitted_size
 
     def _schedule_tick(self) -> None:
-        self._is_ticking = True
+        self._is_ticking, self._queue.shedder.tick_scheduled_at = True, now()
         self._loop.call_later(limits.TICK, self._tick, now())
 
     def _tick(self, scheduled_at: float) -> None:
         """Ends the attempts that are cancelled, past their deadline, or waiting at a former leader."""
         time, ended = now(), []
         # After a pause of the event loop, responses that arrived in time get one tick to be read.
-        expired_before = scheduled_at if time - scheduled_at > 4 * limits.TICK else time
+        expired_before = scheduled_at if time - scheduled_at > limits.LATE_TICK else time
         for attempt_id, attempt in self._attempts.items():
             if attempt.deadline <= expired_before or attempt.future.done():
                 attempt.fail("undetermined", f"the store at {self.address} did not respond")
@@ -249,10 +254,19 @@ class Store:
         if len(self._unsent) > len(self._attempts):
             self._unsent = deque(one for one in self._unsent if one in self._attempts)
         self._queue.expire(time)
+        self._adjust_capacity(time)
         self._admit_waiters()
         self._is_ticking = False
         if self._attempts or self._queue.waiters:
             self._schedule_tick()
+
+    def _adjust_capacity(self, time: float) -> None:
+        shedder, least = self._queue.shedder, limits.IN_FLIGHT_OPERATIONS_MIN
+        # An overload begins before any call has to wait.
+        if len(self._attempts) >= least:
+            shedder.record_pending(len(self._attempts) + len(self._queue.waiters), time)
+        shedder.record_tick(time)
+        self._attempts_max = shedder.limit_running(least, limits.IN_FLIGHT_OPERATIONS_MAX)
 
     def _disconnect(self, problem: str) -> None:
         self.is_connected, self.problem = False, f"no connection to the store at {self.address}: {problem}"
