@@ -1,13 +1,10 @@
 import {
   addStores,
   filledCluster,
-  finishGrouping,
-  measurePeers,
   measureWork,
   settle,
   type StoreShape,
   ticksPerMinute,
-  upgradedCluster,
 } from './support/placement_model/filled_cluster.js';
 import type { SimCluster } from './support/placement_model/sim_cluster.js';
 import type { HotRange } from './support/placement_model/sim_traffic.js';
@@ -50,13 +47,7 @@ const hotRanges: Readonly<Record<string, Omit<HotRange, 'from'> & { readonly abo
   writes: { about: '60,000 writes/s on 20 shards', width: 20, writesPerS: 60_000 },
 };
 
-const upgrades: Readonly<Record<string, Omit<Change, 'cause'>>> = {
-  'upgrade-12': { about: '12 stores are upgraded', stores: 12 },
-  'upgrade-20': { about: '20 stores in 4 zones are upgraded', stores: 20, zones: 4 },
-  'upgrade-60': { about: '60 stores are upgraded', stores: 60 },
-};
-
-const names = [changes, hotRanges, upgrades].flatMap((cases) => Object.keys(cases));
+const names = [...Object.keys(changes), ...Object.keys(hotRanges)];
 const specs = {
   cases: { kind: 'text', about: 'the cases to run', default: names.join() },
   gib: { kind: 'integer', about: 'GiB per store', default: 20, min: 5, max: 10_000 },
@@ -69,7 +60,7 @@ const specs = {
 export const run = workload('scheduling', specs, ({ cases, gib }, report) => {
   const countShards = (stores: number): number => Math.round((stores * gib * 2 ** 30) / (3 * meanShardBytes));
   for (const name of parseSelection('cases', cases, names)) {
-    const [change, hot, upgrade] = [changes[name], hotRanges[name], upgrades[name]];
+    const [change, hot] = [changes[name], hotRanges[name]];
     if (change !== undefined) {
       const cluster = filledCluster({ ...change, shards: countShards(change.stores) }, { storeDownMs });
       report.add(change.about, measureChange(cluster, change));
@@ -78,18 +69,12 @@ export const run = workload('scheduling', specs, ({ cases, gib }, report) => {
       const cluster = filledCluster({ stores: 20, shards });
       cluster.traffic.range = { ...hot, from: Math.floor(shards / 3) / shards, width: hot.width / shards };
       report.add(hot.about, measureSpreading(cluster));
-    } else if (upgrade !== undefined) {
-      const cluster = upgradedCluster({ ...upgrade, shards: countShards(upgrade.stores) }, { storeDownMs });
-      report.add(upgrade.about, measureGrouping(cluster));
-      report.add(`${upgrade.about}, and 1 is lost`, measureChange(cluster, { cause: () => cluster.kill(1) }));
-      const cause = (): void => addStores(cluster, 1, upgrade);
-      report.add(`${upgrade.about}, and then 1 joins`, measureChange(cluster, { cause }));
     }
   }
 });
 
 /** The minimum to copy is what the live stores lack of their share by capacity. */
-function measureChange(cluster: SimCluster, { cause }: Pick<Change, 'cause'>): Figures {
+function measureChange(cluster: SimCluster, { cause }: Change): Figures {
   const { copiedBytes, nowMs: startMs } = cluster;
   const earlier = cluster.finished.length;
   cause(cluster);
@@ -108,19 +93,6 @@ function measureChange(cluster: SimCluster, { cause }: Pick<Change, 'cause'>): F
     ...(repairedMs !== undefined && { 'repair s': (repairedMs - startMs - storeDownMs) / 1_000 }),
     'most bytes / share': Math.max(...alive.map((store) => bytesOn(store.storeId) / shareOf(store.capacityBytes))),
     'most leaders / mean': (Math.max(...leaders) * alive.length) / cluster.shards.size,
-  };
-}
-
-function measureGrouping(cluster: SimCluster): Figures {
-  const { copiedBytes, nowMs: startMs } = cluster;
-  const peers = measurePeers(cluster);
-  finishGrouping(cluster);
-  const total = sum([...cluster.stores.keys()].map((storeId) => cluster.view.storeUsage(storeId).bytes));
-  return {
-    'peers before': peers,
-    'peers after': measurePeers(cluster),
-    'copied / stored': (cluster.copiedBytes - copiedBytes) / total,
-    minutes: (cluster.lastBusyMs - startMs) / 60_000,
   };
 }
 

@@ -28,22 +28,6 @@ const divisions = [
   [0, 1, 2, 3, 2, 3, 0, 1, 3, 2, 1, 0],
 ] as const;
 
-/** The labels that a keyspace requires of its stores. */
-type Voters = { key: string; values: string[] }[];
-
-const anywhere: Voters[] = Array.from({ length: groups }, () => []);
-/** Each keyspace leaves out one store. Placement does not divide 11 stores into groups. */
-const scattered: Voters[] = anywhere.map((_, at) => [
-  { key: 'host', values: Array.from({ length: stores - 1 }, (_, n) => `h${(at + n) % stores}`) },
-]);
-
-/** One keyspace on each group of the first divisions. */
-function onGroups(divisionCount: number): Voters[] {
-  return Array.from({ length: groups * divisionCount }, (_, at) => [
-    { key: `division${Math.floor(at / groups)}`, values: [`${at % groups}`] },
-  ]);
-}
-
 /**
  * `npm run bench -- store_peers` measures how the CPU time of a put on 12 stores depends on the number of
  * peers with which a store shares shards. All layouts have the same shards and callers, and take turns in the
@@ -55,7 +39,7 @@ export const run = workload('store_peers', specs, async (options, report) => {
     stores,
     storeFlags: (number) => {
       const labels = divisions.map((division, at) => `division${at}=${division[number % stores] ?? 0}`);
-      return ['--labels', [`host=h${number % stores}`, ...labels].join()];
+      return ['--labels', [`host=h${number}`, ...labels].join()];
     },
     placementFlags: ['--shards-split-work', '0', '--balance', 'false'],
   });
@@ -69,13 +53,10 @@ export const run = workload('store_peers', specs, async (options, report) => {
     return opened.slice(first);
   };
   try {
-    const create = (name: string, voters: readonly Voters[]): Promise<string[]> =>
-      createKeyspaces(cluster, name, voters);
-    const layouts = new Map([['separate groups', await open(await create('separate', onGroups(1)), 1)]]);
-    layouts.set('default placement', await open(await create('default', anywhere), 1));
-    layouts.set('11 peers', await open(await create('scattered', scattered), 1));
+    const layouts = new Map([['separate groups', await open(await createKeyspaces(cluster, 'separate', 1), 1)]]);
+    layouts.set('default placement', await open(await createKeyspaces(cluster, 'default', 0), 1));
     for (const peers of options.peers) {
-      const keyspaces = await create(`peers${peers}`, onGroups(Math.ceil(peers / 2)));
+      const keyspaces = await createKeyspaces(cluster, `peers${peers}`, Math.ceil(peers / 2));
       layouts.set(`${peers} peers`, await open(keyspaces, Math.floor((groups * groups) / keyspaces.length)));
     }
     for (const clients of layouts.values()) await put(clients, options.warmup / layouts.size);
@@ -99,16 +80,20 @@ export const run = workload('store_peers', specs, async (options, report) => {
   }
 });
 
-async function createKeyspaces(cluster: LocalCluster, prefix: string, voters: readonly Voters[]): Promise<string[]> {
-  return cluster.withAdmin((admin) =>
+/** Creates a keyspace on each group of the first divisions. Without a division, placement decides. */
+async function createKeyspaces(cluster: LocalCluster, prefix: string, divisionCount: number): Promise<string[]> {
+  const names = Array.from({ length: groups * Math.max(1, divisionCount) }, (_, at) => `${prefix}-${at}`);
+  await cluster.withAdmin((admin) =>
     Promise.all(
-      voters.map(async (votersOn, at) => {
+      names.map((name, at) => {
+        const votersOn = [{ key: `division${Math.floor(at / groups)}`, values: [`${at % groups}`] }];
         const policy = { voters: 3, votersOn, spread: '', spreadOver: 0, leaderOn: [], learners: [] };
-        await admin.createKeyspace(`${prefix}-${at}`, { shards: shards / voters.length, policy, wait: true });
-        return `${prefix}-${at}`;
+        const options = { shards: shards / names.length, wait: true };
+        return admin.createKeyspace(name, divisionCount === 0 ? options : { ...options, policy });
       }),
     ),
   );
+  return names;
 }
 
 /** Returns the number of puts. */

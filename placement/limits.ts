@@ -304,14 +304,6 @@ export const splitMergeRetryMs = 5 * 60_000;
  */
 export const scatterTolerance = 0.25;
 
-/**
- * The stores among which a new keyspace's shard stays: the square root of `squarePerStore` times all stores,
- * from `min` to `max`. Smaller groups save more CPU time, but have too few stores to repair a lost one fast.
- */
-export const storeGroupSize = Object.freeze({ min: 6, max: 24, squarePerStore: 3 });
-/** The replicas of a store among which grouping looks for one to swap. The next search continues there. */
-export const swapPartnersMax = 128;
-
 /** The concurrent repairs to or from one live store, unless `limits.repairs_per_store` is set. */
 export const repairsPerStoreDefault = 24;
 /**

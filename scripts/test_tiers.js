@@ -94,7 +94,6 @@ export const nightlyParts = {
       ...['client/core/outcomes.', 'client/core/overload.', 'client/core/routing.', 'client/core/transactions/large.'],
       ...['frontends/redis/large_', 'frontends/redis/memory_budget.', 'quotas/rate_limit.', 'store/kv/large_values.'],
       ...['consensus/host/log_full.', 'consensus/log/damage.', 'storage/size_map.', 'storage/rocksdb_readers.'],
-      'placement/planning/group_shards.',
       ...['placement/planning/sim_cases.', 'placement/services/large_keyspace.', 'cluster/hostile.', 'cluster/sites.'],
     ],
   },

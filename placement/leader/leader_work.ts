@@ -27,7 +27,6 @@ import { ClusterMonitor } from './cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
-import { groupedKey, RecordedGrouping } from './grouping_task.js';
 import { planGrowth } from './growth.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceDrops } from './keyspace_drops.js';
@@ -122,7 +121,6 @@ export class LeaderWork {
   readonly #keyspaces: KeyspaceProgress;
   readonly #drops: KeyspaceDrops;
   readonly #replicaJudge: ReplicaJudge;
-  readonly #grouping: RecordedGrouping;
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
@@ -182,10 +180,8 @@ export class LeaderWork {
     });
     this.#journal = new OperatorJournal(toLog, () => this.clocks());
     const send = this.sessions.send.bind(this.sessions);
-    this.#grouping = new RecordedGrouping(state, save);
     this.planner = new Planner({
       ...settings,
-      grouping: this.#grouping,
       view: this.view,
       ids: this.#ids,
       logger,
@@ -331,7 +327,6 @@ export class LeaderWork {
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
-    if (changes.stores.size > 0 || changes.metadata.has(groupedKey)) this.#grouping.stateChanged();
     this.#drops.stateChanged(state, changes);
     for (const shardId of changes.shards) {
       if (state.shards.get(shardId) === undefined) {

@@ -6,17 +6,15 @@ import { computeZoneExcess } from './rules/fit.js';
 import { hasLeaderRules, leaderRank, selectBestRanked } from './rules/leader_rank.js';
 import type { PlacementRules } from './rules/placement_rules.js';
 import { computePenalty, locationClass } from './rules/refinements.js';
-import { divideStores } from './store_groups.js';
 import { finish, type Steps } from '../paced_work.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 
 /**
- * The input for placing the replicas of a new keyspace's shards. The algorithm has four parts:
+ * The input for placing the replicas of a new keyspace's shards. The algorithm has three parts:
  *
  * - A consistent-hash ring, weighted by capacity, gives each shard its own preference order of the stores.
  *   The order does not depend on the other shards.
- * - In a large cluster, the stores of one group come first (store_groups.ts).
  * - Host and zone constraints keep a shard's replicas apart.
  * - A cap per store makes the distribution even from the start, not only on average.
  */
@@ -70,13 +68,11 @@ export function* placeInSteps(options: InitialPlacement): Steps<number[][] | nul
   );
   const ring = buildRing(loads);
   const onePerLocation = [...new Map([...bins.values()].map((bin) => [bin.location, bin])).values()];
-  const groups = divideStores([...bins.values()], rules);
   const placed: Bin[][] = [];
   for (let i = 0; i < shards; i++) {
     const names = ring.range(`${options.seed}/${i}`, Math.min(loads.length, ringStoresMax));
     const preferred = names.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
-    const order = [...new Set([...preferred, ...bins.values()])];
-    const chosen = chooseStores(groups.length > 1 ? preferOneGroup(order, groups) : order, rules, onePerLocation);
+    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules, onePerLocation);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
     yield bins.size;
@@ -87,15 +83,6 @@ export function* placeInSteps(options: InitialPlacement): Steps<number[][] | nul
     const first = must(leaders[i], 'a first leader');
     return [first, ...chosen.filter((bin) => bin !== first)].map((bin) => bin.store.storeId);
   });
-}
-
-/** Moves the group of the emptiest store to the front. Filling it evenly leaves no shard without a group. */
-function preferOneGroup(order: readonly Bin[], groups: readonly (readonly Bin[])[]): Bin[] {
-  const fill = ({ replicas, load }: Bin): number => replicas / load.weight;
-  const emptiest = order.reduce((best, bin) => (fill(bin) < fill(best) ? bin : best));
-  const group = new Set(groups.find((members) => members.includes(emptiest)));
-  const members = order.filter((bin) => group.has(bin)).sort((a, b) => fill(a) - fill(b));
-  return [...members, ...order.filter((bin) => !group.has(bin))];
 }
 
 function buildRing(loads: readonly StoreLoad[]): HashRing {

@@ -73,11 +73,11 @@ export function checkLimitReached(
   return limitReached(plan, loads, limits);
 }
 
-/** Returns the cluster-wide limit on replica moves if this many more would exceed it, and otherwise null. */
-export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits, moves = 1): BlockingReason | null {
+/** Returns the cluster-wide limit on replica moves if it is reached, and otherwise null. */
+export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   const scaled = Math.max(clusterMovesDefault.min, clusterMovesDefault.perStore * loads.size);
   const max = limits.movesInCluster || Math.min(clusterMovesDefault.max, scaled);
-  return totalIncoming(loads) + moves > max ? { kind: 'limit', limit: 'movesInCluster', storeId: 0, max } : null;
+  return totalIncoming(loads) >= max ? { kind: 'limit', limit: 'movesInCluster', storeId: 0, max } : null;
 }
 
 /** Returns the cluster-wide limit on leader transfers if it is reached, and otherwise null. */

@@ -16,7 +16,6 @@ import { balanceLeaders } from './schedulers/balance_leaders.js';
 import { balanceReplicas } from './schedulers/balance_replicas.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 import { evictLeaders } from './schedulers/evict_leaders.js';
-import { type GroupingTask, ShardGrouping } from './schedulers/group_shards.js';
 import { hotShards } from './schedulers/hot_shards.js';
 import { relieveDisks } from './schedulers/relieve_disks.js';
 import { scatterKeyspaces } from './schedulers/scatter_keyspaces.js';
@@ -31,11 +30,9 @@ export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, Planni
   readonly logger: Logger;
   /** Returns why balancing is paused, or null if it is not. Repairs are never paused. */
   readonly balanceBlocker: () => BlockingReason | null;
-  /** If it is absent, existing shards are not moved into groups of stores. */
-  readonly grouping?: GroupingTask | undefined;
 }
 
-/** Repair schedulers run first. The balancing schedulers then run in the order listed, and grouping last. */
+/** Repair schedulers run first. The balancing schedulers then run in the order listed. */
 const repairSchedulers: readonly Scheduler[] = [evictLeaders, relieveDisks];
 const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders, hotShards, scatterKeyspaces];
 
@@ -59,13 +56,10 @@ export class Planner {
   /** The shards whose repair is throttled by a concurrency limit. */
   readonly #waiting = new Set<number>();
   readonly #cursors = new SchedulerCursors();
-  readonly #balanceSchedulers = [...balanceSchedulers];
   readonly #downStores = new Set<number>();
 
   constructor(options: PlannerOptions) {
     this.#options = options;
-    const grouping = options.grouping && new ShardGrouping(options.grouping);
-    if (grouping !== undefined) this.#balanceSchedulers.push((context) => grouping.schedule(context));
     this.table = new OperatorTable(options.sizes.restMs);
     this.controller = new OperatorController({
       ...options,
@@ -192,7 +186,7 @@ export class Planner {
     const { view, balanceBlocker } = this.#options;
     this.#cursors.isTimeUp = beginSlice();
     yield* this.#run(repairSchedulers, beginSlice, () => view.isWarmedUp());
-    yield* this.#run(this.#balanceSchedulers, beginSlice, () => view.isWarmedUp() && balanceBlocker() === null);
+    yield* this.#run(balanceSchedulers, beginSlice, () => view.isWarmedUp() && balanceBlocker() === null);
   }
 
   *#run(schedulers: readonly Scheduler[], beginSlice: () => () => boolean, mayRun: () => boolean): Steps {

@@ -2,14 +2,12 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { type Allowances, type CatalogUpdate, PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { supportedVersions } from '../../src/model/cluster_version.js';
 import { streamedNumbersMax } from '../../src/net/transport/limits.js';
 import { deferDecoding, DeferredRequest } from '../../src/net/transport/port/deferred_request.js';
 import { limitRequests } from '../../src/net/transport/port/request_bounds.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { ClusterSettings } from '../../placement/leader/cluster_settings.js';
 import type { ClusterState } from '../../placement/state/cluster_state.js';
-import { groupedKey, RecordedGrouping } from '../../placement/leader/grouping_task.js';
 import { KeyspaceAllowances } from '../../placement/leader/keyspace_allowances.js';
 import { allowanceIntervalMs, quotaSizesWaitMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
@@ -187,28 +185,4 @@ t.test('a new leader does not lift a quota while the first reports are still arr
     return new KeyspaceAllowances(view).forStore(1, 'all').keyspaces[0]?.quotaReached;
   };
   t.strictSame([decide(false), decide(true)], [undefined, false]);
-});
-
-t.test('grouping is due once in a cluster that was large before, and never in one that grows', async (t) => {
-  const { member, scripted } = await SeededCluster.start(11);
-  const { state, proposer } = member;
-  const { clock } = scripted.group;
-  const atNewLeader = (): RecordedGrouping =>
-    new RecordedGrouping(
-      () => state,
-      (command) => void state.apply(command),
-    );
-  t.notOk(atNewLeader().isDue());
-  const names = { address: 'new:1', directoryId: 'new', version: '', engine: '' };
-  await clock.resolve(proposer.propose({ kind: 'registerStore', storeId: 0, labels: [], ...names }));
-  await scripted.until('the growth is recorded', () => state.metadata.get(groupedKey) !== undefined);
-  t.notOk(atNewLeader().isDue());
-
-  state.metadata.delete(groupedKey, undefined);
-  await scripted.until('the version is the latest', () => state.clusterVersion.active === supportedVersions.max);
-  const upgraded = atNewLeader();
-  upgraded.stateChanged();
-  t.ok(upgraded.isDue());
-  upgraded.finish();
-  t.strictSame([upgraded.isDue(), atNewLeader().isDue()], [false, false]);
 });

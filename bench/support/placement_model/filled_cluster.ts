@@ -33,46 +33,6 @@ export function filledCluster(
   return cluster;
 }
 
-/** Like filledCluster(), but as an earlier release placed it: every store shares shards with every other. */
-export function upgradedCluster(
-  { stores, shards, ...shape }: StoreShape & { readonly stores: number; readonly shards: number },
-  options: SimOptions = {},
-): SimCluster {
-  const cluster = new SimCluster({ sharesBandwidth: true, ...options });
-  const random = new Prng(options.seed ?? 1);
-  addStores(cluster, stores, shape);
-  const zoneOf = (storeId: number): number => storeId % (shape.zones ?? stores);
-  const placed = Array.from({ length: shards }, (_, at) => {
-    const chosen = [1 + (at % stores)];
-    while (chosen.length < 3) {
-      const storeId = random.int(1, stores);
-      if (chosen.every((other) => zoneOf(other) !== zoneOf(storeId))) chosen.push(storeId);
-    }
-    return chosen;
-  });
-  cluster.createPlacedKeyspace(placed, { isOrdered: true, bytes: () => random.int(128, 255) * 2 ** 20 });
-  settle(cluster, 40);
-  cluster.isGroupingDue = true;
-  return cluster;
-}
-
-/** Runs until the planner has finished grouping. */
-export function finishGrouping(cluster: SimCluster): void {
-  for (let ticks = 0; cluster.isGroupingDue; ticks += ticksPerMinute) {
-    assert(ticks < ticksMax, 'grouping ends');
-    cluster.run(ticksPerMinute);
-  }
-}
-
-/** The mean number of stores with which a store shares a shard. */
-export function measurePeers({ shards, stores }: SimCluster): number {
-  const pairs = new Set<string>();
-  for (const { shard } of shards.values()) {
-    for (const a of shard.replicas) for (const b of shard.replicas) if (a !== b) pairs.add(`${a.storeId} ${b.storeId}`);
-  }
-  return pairs.size / stores.size;
-}
-
 export function settle(cluster: SimCluster, ticks = quietTicks): void {
   assert(cluster.runUntilQuiet(ticksMax, ticks) !== -1, 'the planner settles');
 }

@@ -99,8 +99,6 @@ export class SimCluster {
   readonly traffic: SimTraffic;
   #copies: Copy[] | null;
   balancing = true;
-  /** Set it to model an upgrade. The planner clears it when the shards are in their groups. */
-  isGroupingDue = false;
   readonly #timed: NonNullable<SimOptions['timed']>;
   readonly #random: Prng;
   readonly #inbox: { readonly storeId: number; readonly command: StoreCommand }[] = [];
@@ -126,7 +124,6 @@ export class SimCluster {
       logger: silentLogger,
       sizes: shardSizesDefault,
       balanceBlocker: () => (this.balancing ? null : { kind: 'switchedOff' }),
-      grouping: { isDue: () => this.isGroupingDue, finish: () => void (this.isGroupingDue = false) },
       send: (storeId, command) => this.#inbox.push({ storeId, command }),
       finished: (operator) => this.finished.push(operator),
     });

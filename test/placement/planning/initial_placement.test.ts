@@ -76,7 +76,7 @@ const cases: readonly Case[] = [
     shards: 256,
   },
   {
-    name: 'two groups of stores, of which one lacks a zone',
+    name: 'twelve stores, of which one is alone in its zone',
     stores: 'x x x x x x y y y y y z'.split(' ').map((zone) => ({ labels: { zone } })),
     shards: 30,
     zones: 3,
@@ -114,26 +114,6 @@ for (const { name, stores, shards, replicaCount = 3, spread = 1, zones = 0, perZ
     }
   });
 }
-
-t.test('a store shares the shards of all keyspaces with the same few peers', async (t) => {
-  const inThree = (key: string): Case['stores'] =>
-    Array.from({ length: 12 }, (_, at) => ({ labels: { [key]: `${at % 3}` } }));
-  for (const [stores, peers] of [
-    [same(12), 5],
-    [inThree('zone'), 4],
-    [inThree('host'), 4],
-    [same(30), 9],
-  ] as const) {
-    const loads = loadsOf(stores);
-    const placed = ['a', 'b'].flatMap(
-      (seed) => placeInitially({ seed, shards: 120, rules: plainRules(3), loads }) ?? [],
-    );
-    const counts = loads.map(
-      ({ store }) => new Set(placed.filter((ids) => ids.includes(store.storeId)).flat()).size - 1,
-    );
-    t.strictSame(new Set(counts), new Set([peers]));
-  }
-});
 
 t.test('fails if there are fewer hosts than replicas', async (t) => {
   const twoHosts = ['a', 'a', 'b'].map((host) => ({ labels: { host } }));
