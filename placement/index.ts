@@ -37,7 +37,7 @@
  *   no repairs until every store has had time to report (ClusterView.isWarmedUp).
  *
  * No handler visits all shards in one call. Sums come from running totals (view/shard_census.ts), and longer
- * work runs in slices (paced_work.ts). test/placement/bounded_work.test.ts counts the work of each handler.
+ * work shares slices (paced_work.ts). test/placement/bounded_work.test.ts counts the work of each handler.
  *
  * The stores are the source of truth for shards. Placement accepts a reported descriptor if its epoch is
  * newer, comparing version first and then confVer. It accepts a reported leader unless its term is older.

@@ -60,8 +60,8 @@ export const labelBytesMax = 256;
 /** The longest address that a store may register. */
 export const addressBytesMax = 512;
 
-/** The work of one PacedWork in an iteration of the event loop, in visits to a shard, and its time limit. */
-export const workPerTurnMax: number = 4_096;
+/** The work of one slice (paced_work.ts), in visits to a shard, and its time limit. */
+export const sliceWorkMax: number = 4_096;
 export const sliceMsMax = 20;
 /** The pairs of a keyspace and a store that one round of scattering examines. The next round continues. */
 export const scatterPairsPerRoundMax = 16_384;
@@ -79,9 +79,9 @@ export const firstReportsWaitMs = 120_000;
 /** Maximum frames of one store that wait for the leader. Above this limit, it stops reading the stream. */
 export const waitingFramesMax = 32;
 /** The iterations of the event loop between two slices of store frames. Each can accept one connection. */
-export const turnsBetweenFrames = 32;
+export const reportPauseIterations = 32;
 /** That pause ends early after this many milliseconds, so that a slow leader keeps up with the heartbeats. */
-export const framePauseMsMax = 100;
+export const reportPauseMsMax = 100;
 /** Maximum stores whose large frames are handled concurrently, and the work from which a frame is large. */
 export const reportingStoresMax = 4;
 export const largeFrameWork = 1_024;
@@ -91,8 +91,6 @@ export const leaderStallMs = 2 * monitorTickMs;
 export const idsPerSegment: number = 2 ** 16;
 /** Above this many changed allowances, a store is sent all of them. */
 export const changedAllowancesMax = 1_024;
-/** A scrape may return to the event loop after each such number of series. */
-export const scrapeSliceSeriesMax = 256;
 
 /** Maximum uncommitted proposals of a member. Above this limit, callers get ServerIsBusy. */
 export const proposalsInFlightMax = 4_096;
@@ -128,8 +126,6 @@ export const capacitySampleMs = 250;
  * about 200 retries per second from up to 6,000 rejected clients.
  */
 export const watcherRetryDelays = { firstMs: 1_000, stepMs: 5, maxMs: 30_000 } as const;
-/** The routes that are built and encoded for watchers in one iteration of the event loop. */
-export const routesPerTurnMax = 4_096;
 /** The cost of writing a frame to a watcher, in routes. */
 export const frameCostRoutes = 16;
 /** Writing an encoded route costs this share of building it. */
@@ -201,7 +197,7 @@ export const moveCooldownMs = 5 * 60_000;
 export const manualCooldownMs = 60 * 60_000;
 /** The cooldown of a shard after a scheduler has transferred its leadership, in milliseconds. */
 export const transferCooldownMs = 10_000;
-/** Maximum changed shards that one tick checks. Keeps a tick far below 50 ms. */
+/** Maximum changed shards that one tick checks. It bounds their share of the leader's CPU time. */
 export const checksPerTickMax = 4_096;
 /** Unchanged shards that one tick checks in round-robin order. A pass over 16,384 takes 8 seconds. */
 export const patrolPerTickMax = 512;
@@ -375,8 +371,6 @@ export const recoveryCallTimeoutMs = 15_000;
 export const survivorLogBytesMax = 4 * 1024 * 1024;
 /** How many stores a member asks at a time whether it was replaced. The next check asks the next ones. */
 export const generationCheckStoresMax = 64;
-/** How many of their connections are opened in one iteration of the event loop. */
-export const generationDialsPerTurnMax = 8;
 /** The interval and the timeout of that check, in milliseconds. */
 export const generationCheckMs = 2_000;
 /** How long a store's response counts. A check that waits for an unreachable store delays the next one. */
@@ -552,6 +546,8 @@ export const keyFindingsMax = 3;
 /** Samples per column of the key map, and how many columns are kept (30 minutes). */
 export const samplesPerColumn = 2;
 export const keyColumnsMax = 180;
+/** The shards that the key map visits per sample on average. A large cluster thus gets fewer columns. */
+export const mappedShardsPerSample = 81_920;
 /** Maximum key ranges in one column, over all keyspaces. Above this limit, adjacent shards share a range. */
 export const keyBandsMax = 1_024;
 /** Maximum rows of the key map and of any list in a dashboard response. A row is about 100 bytes. */

@@ -1,52 +1,51 @@
-import { Counter, Gauge, Registry } from 'prom-client';
-import type { Runtime } from '../src/base/runtime.js';
-import { scrapeSliceSeriesMax, sliceMsMax } from './limits.js';
+import { type MetricObjectWithValues, type MetricValueWithName, Registry } from 'prom-client';
+import { must } from '../src/base/assert.js';
+import { inOneStep, type PacedWork, type Steps } from './paced_work.js';
 
-/** Formats a scrape in slices, because a metric may have series for every keyspace or store. */
+/** A metric may have series for every keyspace or store, and the library formats them without a pause. */
 export class PacedRegistry extends Registry {
-  readonly #runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>;
+  readonly #paced: PacedWork;
   readonly #onScrape: () => void;
 
-  constructor(runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>, onScrape: () => void) {
+  constructor(paced: PacedWork, onScrape: () => void) {
     super();
-    this.#runtime = runtime;
+    this.#paced = paced;
     this.#onScrape = onScrape;
   }
 
   override async metrics(): Promise<string> {
     this.#onScrape();
-    const runtime = this.#runtime;
-    let untilMs = runtime.nowMs() + sliceMsMax;
-    const pauseIfDue = async (): Promise<void> => {
-      if (runtime.nowMs() < untilMs) return;
-      await new Promise<void>((resolve) => runtime.nextTurn(resolve));
-      untilMs = runtime.nowMs() + sliceMsMax;
-    };
-    const parts: string[] = [];
-    for (const { name } of this.getMetricsAsArray()) {
-      const metric = this.getSingleMetric(name);
-      const isSimple = metric instanceof Gauge || metric instanceof Counter;
-      parts.push(await (isSimple ? formatInSlices(metric, pauseIfDue) : this.getSingleMetricAsString(name)));
-      await pauseIfDue();
-    }
-    return `${parts.join('\n\n')}\n`;
+    const parts = this.getMetricsAsArray().map(async ({ name }) => {
+      const metric = must(this.getSingleMetric(name), 'a listed metric');
+      const collected = await this.#paced.run(inOneStep(() => metric.get()));
+      return this.#paced.run(formatMetric(collected));
+    });
+    return (await Promise.all(parts)).join('\n');
   }
 }
 
-/** The library formats only whole metrics, so each slice of the series is formatted as a separate metric. */
-async function formatInSlices(metric: Gauge | Counter, pauseIfDue: () => Promise<void>): Promise<string> {
-  const { values, ...description } = await metric.get();
-  const registry = new Registry();
-  const slice = new Gauge({ name: description.name, help: description.help, registers: [registry] });
-  const format = (some: typeof values): Promise<string> => {
-    slice.get = () => Promise.resolve({ ...description, values: some });
-    return registry.getSingleMetricAsString(description.name);
-  };
-  const header = await format([]);
-  let text = header;
-  for (let at = 0; at < values.length; at += scrapeSliceSeriesMax) {
-    await pauseIfDue();
-    text += (await format(values.slice(at, at + scrapeSliceSeriesMax))).slice(header.length);
+function* formatMetric({
+  name,
+  help,
+  type,
+  values,
+}: MetricObjectWithValues<MetricValueWithName<string>>): Steps<string> {
+  let text = `# HELP ${name} ${escapeText(help)}\n# TYPE ${name} ${type}\n`;
+  for (const { metricName = name, labels, value } of values) {
+    const pairs = Object.entries(labels).map(
+      ([key, label]) => `${key}="${escapeText(String(label)).replaceAll('"', '\\"')}"`,
+    );
+    text += `${metricName}${pairs.length > 0 ? `{${pairs.join()}}` : ''} ${formatValue(value)}\n`;
+    yield 1;
   }
   return text;
+}
+
+function escapeText(text: string): string {
+  return text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
+}
+
+function formatValue(value: number): string {
+  if (Math.abs(value) !== Infinity) return String(value);
+  return value > 0 ? '+Inf' : '-Inf';
 }

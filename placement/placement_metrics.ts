@@ -13,7 +13,7 @@ import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
-  const registry = new PacedRegistry(member.options.runtime, () => member.leading?.monitor.refresh());
+  const registry = new PacedRegistry(member.paced, () => member.leading?.monitor.refresh());
   const { counter, gauge } = createMeter(registry, 'skerry_placement');
   gauge('is_leader', '1 while this member leads.', () => (member.leading === null ? 0 : 1));
   gauge('term', 'Raft term of the placement group.', () => member.term);

@@ -13,6 +13,7 @@ import { encodeRouteFrame } from '../../placement/leader/route_listing.js';
 import { listRoutes } from '../../placement/services/route_pages.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { LeaderTable } from '../../placement/view/leader_table.js';
+import { PacedWork } from '../../placement/paced_work.js';
 
 export interface RouteServer {
   readonly address: string;
@@ -57,7 +58,7 @@ export async function startRouteServer(addresses: string[], shards: number, stor
     leaders.set(shardId, { leaderReplicaId: replicaId, leaderStoreId: storeId, term: 6 });
   }
   const feed = new RouteFeed(
-    runtime,
+    { runtime, paced: new PacedWork(runtime) },
     () => state,
     leaders,
     () => MemberList.create(),

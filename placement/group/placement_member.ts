@@ -143,24 +143,26 @@ export class PlacementMember {
     this.#group = group;
     this.#machine = machine;
     this.#peerAddresses = new PeerAddresses(options);
+    const paced = (this.paced = new PacedWork(runtime));
     this.feed = new RouteFeed(
-      runtime,
+      { runtime, paced },
       () => machine.state,
       this.leaders,
       () => this.memberList(),
       options.hasSpareCapacity,
     );
     this.waiters = new Waiters(runtime);
-    this.paced = new PacedWork(runtime);
     this.proposer = new Proposer(group, () => this.leaderAddress());
     this.generationCheck = new GenerationCheck({
       ...options,
+      paced,
       state: () => machine.state,
       view: () => this.#work?.view ?? null,
       superseded: () => this.#supersede(),
     });
     this.#leaderSubscription = new LeaderSubscription({
       ...options,
+      paced,
       leaders: this.leaders,
       state: () => machine.state,
       routeChanged: (shardId) => this.#routeChanged(shardId),
@@ -504,6 +506,7 @@ export class PlacementMember {
     this.options.logger.info({ term: this.#group.term() }, 'leading the placement group');
     this.#work = new LeaderWork({
       ...this.options,
+      paced: this.paced,
       state: () => this.state,
       applied: must(this.#machine.applied, 'the applied position of a leader'),
       leaders: this.leaders,

@@ -1,5 +1,5 @@
 import type { StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
-import { loadSampleMs, monitorTickMs, workPerTurnMax } from '../limits.js';
+import { loadSampleMs, monitorTickMs } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
@@ -14,8 +14,6 @@ export interface ClusterMonitorOptions {
   readonly wallMs: () => number;
   readonly tasks: LeaderTasks;
   readonly view: ClusterView;
-  /** Sets the time of the view. */
-  readonly readClock: () => void;
   /** Writes the load history to the log. */
   readonly save: (command: PlacementCommand) => void;
   /** Called when the totals of the shards have caught up after a change. */
@@ -44,7 +42,7 @@ export class ClusterMonitor {
     this.history = new LoadHistory(view, this.activity);
     this.drains = new DrainWatch(view);
     tasks.every(monitorTickMs, () => this.#tick());
-    tasks.everyInSteps(monitorTickMs, () => this.history.keys.advance());
+    tasks.everyInSteps(loadSampleMs, () => this.history.keys.sample(options.wallMs()));
     tasks.everyInSteps(loadSampleMs, () => this.#sample());
   }
 
@@ -73,7 +71,7 @@ export class ClusterMonitor {
   /** Brings the totals up to date. In a large cluster, that continues in the background. */
   refresh(): void {
     const { census } = this.view;
-    census.refresh(this.view.state.shards.size > workPerTurnMax ? 0 : workPerTurnMax);
+    census.refresh();
     // Each store that connects to a new leader would restart the recount.
     if (this.view.isHealthKnown() || census.isComplete || this.#isRecounting || !this.view.isWarmedUp()) return;
     this.#isRecounting = true;
@@ -81,7 +79,6 @@ export class ClusterMonitor {
   }
 
   #tick(): void {
-    this.#options.readClock();
     this.drains.tick();
     this.refresh();
   }

@@ -1,24 +1,27 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import { PacedWork, type Steps } from '../paced_work.js';
+import type { PacedWork, Steps } from '../paced_work.js';
 
 /**
- * Runs the background tasks of one leadership term in turn. After a slow iteration of the event loop, all
+ * Runs the background tasks of one leadership term in slices. After a slow iteration of the event loop, all
  * timers are due simultaneously. If their tasks ran together, the next iteration would be slower still.
  */
 export class LeaderTasks {
   readonly #runtime: Runtime;
   readonly #paced: PacedWork;
+  readonly #onResume: () => void;
   readonly #timers: TimerHandle[] = [];
   #isClosed = false;
 
-  constructor(runtime: Runtime) {
+  /** `onResume` is called whenever a task begins, or continues after a pause. */
+  constructor(runtime: Runtime, paced: PacedWork, onResume: () => void) {
     this.#runtime = runtime;
-    this.#paced = new PacedWork(runtime);
+    this.#paced = paced;
+    this.#onResume = onResume;
   }
 
   /** Runs a computation until it ends or the term does. */
   start(steps: Steps): void {
-    this.#paced.start(this.#untilClosed(steps));
+    this.#paced.start('tasks', this.#untilClosed(steps));
   }
 
   /** Runs a short task periodically. */
@@ -50,10 +53,12 @@ export class LeaderTasks {
   }
 
   *#untilClosed(steps: Steps): Steps {
+    let wasPaused = true;
     while (!this.#isClosed) {
-      const next = steps.next();
+      if (wasPaused) this.#onResume();
+      const next = steps.next(wasPaused);
       if (next.done === true) return;
-      yield next.value;
+      wasPaused = yield next.value;
     }
   }
 }

@@ -19,7 +19,6 @@ import {
   replicaJudgeMs,
   shardsPerCommandMax,
   shardsPerDropMax,
-  sliceMsMax,
   slowCheckMs,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
@@ -42,7 +41,7 @@ import type { Operator } from '../operators/operator.js';
 import { type Clocks, fromRecord } from '../operators/operator_record.js';
 import { OperatorJournal } from '../operators/operator_journal.js';
 import { highestId } from '../operators/step.js';
-import type { Steps } from '../paced_work.js';
+import type { PacedWork, Steps } from '../paced_work.js';
 import type { PlanningSettings } from '../planning/planning_settings.js';
 import { Planner } from '../planning/planner.js';
 import type { Proposer } from '../group/proposer.js';
@@ -79,6 +78,7 @@ export interface LeaderWorkSettings extends PlanningSettings {
 
 export interface LeaderWorkOptions {
   readonly runtime: Runtime;
+  readonly paced: PacedWork;
   readonly logger: Logger;
   readonly settings: LeaderWorkSettings;
   readonly audit?: Audit;
@@ -138,10 +138,9 @@ export class LeaderWork {
     const wallMs = (): number => runtime.wallMs();
     this.settings = new ClusterSettings(state, wallMs, settings);
     const save = (command: PlacementCommand): void => this.#background(command);
-    const readClock = (): void => this.#readClock();
-    const tasks = (this.#tasks = new LeaderTasks(runtime));
+    const tasks = (this.#tasks = new LeaderTasks(runtime, options.paced, () => this.#readClock()));
     const counted = options.notifyWaiters;
-    this.monitor = new ClusterMonitor({ wallMs, tasks, view: this.view, readClock, save, counted });
+    this.monitor = new ClusterMonitor({ wallMs, tasks, view: this.view, save, counted });
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
@@ -151,7 +150,7 @@ export class LeaderWork {
       this.view.sessionEnded(storeId);
       this.monitor.sessionEnded(storeId);
     };
-    this.sessions = new StoreSessions(runtime, state, options.memberList, onSessionClosed, feeds);
+    this.sessions = new StoreSessions(options, state, options.memberList, onSessionClosed, feeds);
     this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
@@ -218,8 +217,9 @@ export class LeaderWork {
     this.#resumeOperators();
     tasks.everyInSteps(replicaJudgeMs, () => this.#replicaJudge.judgeUnknown());
     tasks.everyInSteps(settings.patrolIntervalMs, () => this.#tick());
+    tasks.everyInSteps(settings.patrolIntervalMs, () => this.#checkShards());
     tasks.every(slowCheckMs, () => this.#checkSlowStores());
-    tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.scheduleInSteps(() => this.#beginPlanning()));
+    tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.schedule());
     tasks.every(allowanceIntervalMs, () => this.#updateAllowances());
     tasks.start(this.view.leaders.forgetDeleted((shardId) => this.#isDeleted(shardId)));
   }
@@ -245,7 +245,7 @@ export class LeaderWork {
     return this.sessions.open(storeId, sink, start);
   }
 
-  /** Called when frames of a store begin to wait for their turn, and when none is left. */
+  /** Called when frames of a store begin to wait, and when none is left. */
   setBacklog({ storeId }: StoreSession, hasBacklog: boolean): void {
     this.#readClock();
     this.view.setBacklog(storeId, hasBacklog);
@@ -395,7 +395,7 @@ export class LeaderWork {
     this.sessions.endAll(leaderAddress);
   }
 
-  /** Sets the time of the view. The monitor does so at every tick, so a longer gap is a stall. */
+  /** Sets the time of the view. Every tick of the monitor does so, so a longer gap is a stall. */
   #readClock(): void {
     const nowMs = this.#options.runtime.nowMs();
     const gapMs = nowMs - this.view.nowMs;
@@ -403,32 +403,26 @@ export class LeaderWork {
     if (gapMs > leaderStallMs) this.view.discountStall(gapMs - monitorTickMs);
   }
 
-  /** Returns a function that tells when the planner has had its time. Its setup visits every store. */
-  #beginPlanning(): () => boolean {
-    const { runtime } = this.#options;
-    this.#readClock();
-    const untilMs = runtime.nowMs() + 2 * sliceMsMax;
-    return () => runtime.nowMs() >= untilMs;
-  }
-
   *#tick(): Steps {
-    this.#readClock();
     this.view.expireHeldLoads();
-    this.planner.controller.tick();
-    yield 0;
-    this.planner.checkShards(this.#beginPlanning());
-    yield 0;
+    yield* this.planner.controller.tick();
     this.#keyspaces.tick();
     for (const keyspaceId of this.#drops.takeStalled(this.view.state, this.view.nowMs))
       this.#background({ kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax });
     if (this.#options.settings.scrub.isDue()) this.scrubber.startRound();
     this.scrubber.tick();
+    yield 0;
     this.recovery.tick();
     this.eventWatch.checkStores();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.flush();
     this.#tombstoneDrainedStores();
     for (const command of planGrowth(this.view)) this.#background(command);
     if (this.#options.settings.openAccess === true && this.view.state.access.rules.required) this.#openAccess();
+  }
+
+  *#checkShards(): Steps {
+    yield* this.planner.checkShards();
+    this.#journal.flush();
   }
 
   /** Restores access for administrators who have no valid token but control this process's configuration. */
@@ -444,7 +438,6 @@ export class LeaderWork {
   }
 
   #checkSlowStores(): void {
-    this.#readClock();
     this.view.areEvictionsPaused = this.settings.isPaused('evictions');
     this.#slowStoreWatch.check();
   }

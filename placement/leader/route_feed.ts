@@ -4,6 +4,7 @@ import type { ShardRoute } from '../../src/gen/skerry/v1/meta.js';
 import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import * as limits from '../limits.js';
+import type { PacedWork, Steps } from '../paced_work.js';
 import { buildRoute, storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { ShardRecord } from '../state/state_records.js';
@@ -41,6 +42,7 @@ interface WatcherState {
   readonly dirtyStores: Set<number>;
   /** True until the watcher has been sent the current list of placement members. */
   membersDue: boolean;
+  isQueued: boolean;
   blocked: boolean;
   closed: boolean;
 }
@@ -58,37 +60,31 @@ interface SharedListing {
  * backlog of a slow watcher is a set of shard ids rather than a queue of frames, so several changes of one
  * shard are coalesced. A watcher that fetches the routes of a large keyspace on demand gets only the stores
  * and the members.
- *
- * Watchers take turns, and one iteration sends a limited number of routes, so that Raft and pings keep
- * running when all clients reconnect.
  */
 export class RouteFeed {
   readonly #watchers = new Set<WatcherState>();
   /** The watchers that get routes, by keyspace. */
   readonly #subscribers = new Map<number, Set<WatcherState>>();
   readonly #listings = new Map<number, SharedListing>();
-  /** The watchers that may have a frame to send, in the order of their turns. */
-  readonly #ready = new Set<WatcherState>();
-  /** The routes that may still be sent in this iteration. */
-  #budget = limits.routesPerTurnMax;
-  #isTurnScheduled = false;
-  #hasChanges = false;
+  #isFlushScheduled = false;
   /** When the watcher that was rejected last should retry. */
   #lastRetryMs = 0;
   readonly #runtime: Runtime;
+  readonly #paced: PacedWork;
   readonly #state: () => ClusterState;
   readonly #leaders: LeaderTable;
   readonly #memberList: () => MemberList;
   readonly #hasSpareCapacity: () => boolean;
 
   constructor(
-    runtime: Runtime,
+    { runtime, paced }: { readonly runtime: Runtime; readonly paced: PacedWork },
     state: () => ClusterState,
     leaders: LeaderTable,
     memberList: () => MemberList,
     hasSpareCapacity = (): boolean => false,
   ) {
     this.#runtime = runtime;
+    this.#paced = paced;
     this.#state = state;
     this.#leaders = leaders;
     this.#memberList = memberList;
@@ -114,18 +110,19 @@ export class RouteFeed {
       dirtyShards: new Set(),
       dirtyStores: new Set([...this.#state().stores.all()].map((s) => s.storeId)),
       membersDue: true,
+      isQueued: false,
       blocked: false,
       closed: false,
     };
     this.#watchers.add(watcher);
     this.#review(watcher);
     if (!watcher.closed && !watcher.isOnDemand) this.#beginListing(watcher);
-    this.#send();
+    this.#enqueue(watcher);
     return {
       drained: () => {
         watcher.blocked = false;
         this.#review(watcher);
-        this.#send();
+        this.#enqueue(watcher);
       },
       close: () => this.#close(watcher),
     };
@@ -178,24 +175,18 @@ export class RouteFeed {
   }
 
   #scheduleFlush(): void {
-    if (this.#watchers.size === 0) return;
-    this.#hasChanges = true;
-    this.#scheduleTurn();
-  }
-
-  #scheduleTurn(): void {
-    if (this.#isTurnScheduled) return;
-    this.#isTurnScheduled = true;
+    if (this.#isFlushScheduled || this.#watchers.size === 0) return;
+    this.#isFlushScheduled = true;
     this.#runtime.nextTurn(() => {
-      this.#isTurnScheduled = false;
-      this.#budget = limits.routesPerTurnMax;
-      if (this.#hasChanges) for (const watcher of this.#watchers) this.#review(watcher);
-      this.#hasChanges = false;
-      this.#send();
+      this.#isFlushScheduled = false;
+      for (const watcher of this.#watchers) {
+        this.#review(watcher);
+        this.#enqueue(watcher);
+      }
     });
   }
 
-  /** Ends a watcher that cannot continue, adapts it to the size of its keyspace, and queues it. */
+  /** Ends a watcher that cannot continue, or adapts it to the size of its keyspace. */
   #review(watcher: WatcherState): void {
     if (watcher.closed) return;
     const { keyspaceId, shardsMax } = watcher;
@@ -218,7 +209,6 @@ export class RouteFeed {
       if (isLarge) this.#unsubscribe(watcher);
       else this.#beginListing(watcher);
     }
-    if (!watcher.blocked && hasPending(watcher)) this.#ready.add(watcher);
   }
 
   #beginListing(watcher: WatcherState): void {
@@ -248,22 +238,27 @@ export class RouteFeed {
     watcher.dirtyShards.clear();
   }
 
-  /** Sends one frame to each ready watcher in turn, until the budget of this iteration is used up. */
-  #send(): void {
-    for (const watcher of this.#ready) {
-      if (this.#budget <= 0) break;
-      this.#ready.delete(watcher);
-      const frame = this.#nextFrame(watcher);
-      if (frame !== null) watcher.blocked = !watcher.sink.write(frame);
-      if (!watcher.closed && !watcher.blocked && hasPending(watcher)) this.#ready.add(watcher);
-    }
-    if (this.#budget < limits.routesPerTurnMax) this.#scheduleTurn();
+  #enqueue(watcher: WatcherState): void {
+    if (watcher.isQueued || watcher.blocked || !hasPending(watcher)) return;
+    watcher.isQueued = true;
+    this.#paced.start('routes', this.#sendFrame(watcher));
+  }
+
+  /** A watcher queues again for each frame, so that a long listing does not delay the other watchers. */
+  *#sendFrame(watcher: WatcherState): Steps {
+    if (watcher.closed) return;
+    const stores = watcher.dirtyStores.size;
+    const isShared = watcher.page?.isBuilt === true && !watcher.membersDue && stores === 0;
+    const frame = this.#nextFrame(watcher);
+    if (frame !== null) watcher.blocked = !watcher.sink.write(frame);
+    watcher.isQueued = false;
+    this.#enqueue(watcher);
+    yield limits.frameCostRoutes + stores + (frame?.routes.length ?? 0) * (isShared ? limits.sharedRouteCost : 1);
   }
 
   /** Returns null if none of the pending changes is visible to the watcher. */
   #nextFrame(watcher: WatcherState): WatchRoutesResponse | null {
     const frame = watcher.page === null ? this.#takeChanges(watcher) : this.#takePage(watcher, watcher.page);
-    this.#budget -= limits.frameCostRoutes + watcher.dirtyStores.size;
     if (watcher.dirtyStores.size === 0 && !watcher.membersDue && !watcher.modeDue) {
       return frame.routes.length > 0 || frame.initialDone ? frame : null;
     }
@@ -281,9 +276,7 @@ export class RouteFeed {
   }
 
   #takePage(watcher: WatcherState, page: ListingPage): WatchRoutesResponse {
-    const isShared = page.isBuilt && !watcher.membersDue && watcher.dirtyStores.size === 0;
     const frame = page.read((shards) => this.#toRoutes(shards));
-    this.#budget -= frame.routes.length * (isShared ? limits.sharedRouteCost : 1);
     watcher.page = page.next;
     return frame;
   }
@@ -297,7 +290,6 @@ export class RouteFeed {
       const shard = table.get(shardId);
       if (shard !== undefined) shards.push(shard);
     }
-    this.#budget -= shards.length;
     return { error: undefined, routes: this.#toRoutes(shards), stores: [], initialDone: false, memberList: undefined };
   }
 
@@ -317,7 +309,6 @@ export class RouteFeed {
   #close(watcher: WatcherState): void {
     watcher.closed = true;
     this.#watchers.delete(watcher);
-    this.#ready.delete(watcher);
     this.#unsubscribe(watcher);
   }
 }

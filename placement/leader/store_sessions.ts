@@ -12,7 +12,7 @@ import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
 import type { AllowanceChanges, KeyspaceAllowances } from './keyspace_allowances.js';
 import { buildLeaderRankings } from './leader_rankings.js';
 import { changedAllowancesMax, commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
-import { PacedWork, type Steps } from '../paced_work.js';
+import type { PacedWork, Steps } from '../paced_work.js';
 import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
@@ -59,13 +59,13 @@ interface SessionState extends StoreSession {
   auditedDue: number | undefined;
   frameDue: boolean;
   blocked: boolean;
-  /** True while the session waits for its turn to send, or sends. */
+  /** True while the session waits to send, or sends. */
   isPumping: boolean;
 }
 
 /**
  * The leader's sessions, one per store. Commands sent in one event-loop iteration are batched into one frame.
- * The first frames are large in a large cluster, so the sessions take turns.
+ * The first frames are large in a large cluster, so they are sent in slices.
  */
 export class StoreSessions {
   /** Commands that were dropped, because their store had no session or a full backlog. */
@@ -85,7 +85,7 @@ export class StoreSessions {
 
   /** `onClosed` is called when a store's session closes. */
   constructor(
-    runtime: Runtime,
+    { runtime, paced }: { readonly runtime: Runtime; readonly paced: PacedWork },
     state: () => ClusterState,
     memberList: () => MemberList,
     onClosed: (storeId: number) => void,
@@ -94,7 +94,7 @@ export class StoreSessions {
     this.#catalog = feeds.catalog;
     this.#allowances = feeds.allowances;
     this.#runtime = runtime;
-    this.#paced = new PacedWork(runtime);
+    this.#paced = paced;
     this.#state = state;
     this.#memberList = memberList;
     this.#onClosed = onClosed;
@@ -256,7 +256,7 @@ export class StoreSessions {
   #pump(session: SessionState): void {
     if (session.isPumping || !this.#maySend(session)) return;
     session.isPumping = true;
-    this.#paced.start(this.#sendFrames(session));
+    this.#paced.start('commands', this.#sendFrames(session));
   }
 
   *#sendFrames(session: SessionState): Steps {

@@ -2,22 +2,26 @@ import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
-import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
+import { type DescribeStoreResponse, PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import {
   generationCheckDelayMs,
   generationCheckMs,
   generationCheckStoresMax,
   generationConfirmedMs,
-  generationDialsPerTurnMax,
 } from '../limits.js';
+import { inOneStep, type PacedWork } from '../paced_work.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { callOnce } from './member_connections.js';
 
+/** The cost of opening a connection, in visits to a shard. */
+const workPerDial = 128;
+
 export interface GenerationCheckOptions {
   readonly runtime: Runtime;
+  readonly paced: PacedWork;
   readonly memberId: number;
   readonly lineage: Pick<LineageTracker, 'check' | 'ownRestore' | 'refuseDespiteRestore'>;
   readonly dialStore: Dial;
@@ -134,18 +138,16 @@ export class GenerationCheck {
    * `isRestore` says that this member is starting from an accepted copy.
    */
   #askStores(isRestore = false): Promise<boolean>[] {
-    const { runtime, dialStore, state, memberId, lineage } = this.#options;
+    const { runtime, paced, dialStore, state, memberId, lineage } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
     const from = this.#cursor < silent.length ? this.#cursor : 0;
     this.#cursor = from + generationCheckStoresMax;
     const chosen = [...silent.slice(from), ...silent.slice(0, from)].slice(0, generationCheckStoresMax);
-    return chosen.map(async ({ storeId, address }, at) => {
-      for (let before = generationDialsPerTurnMax; before <= at; before += generationDialsPerTurnMax) {
-        await new Promise<void>((resolve) => runtime.nextTurn(resolve));
-        if (this.#isClosed) return false;
-      }
+    return chosen.map(async ({ storeId, address }) => {
       const method = PlacementRecoveryService.describeStore;
-      const reply = await callOnce(dialStore(address), method, { withCatalog: false }, generationCheckMs);
+      const call = (): Promise<DescribeStoreResponse | null> | null =>
+        this.#isClosed ? null : callOnce(dialStore(address), method, { withCatalog: false }, generationCheckMs);
+      const reply = await paced.run(inOneStep(call, workPerDial), 'commands');
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
       const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];

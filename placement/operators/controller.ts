@@ -3,6 +3,7 @@ import type { TypedError } from '../../src/model/wire_errors.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { rollbackTimeoutMs, stepResendMs } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
 import { isFinished, newOperator, lockedShards, rejectedPrefix, transition } from './operator.js';
@@ -94,13 +95,14 @@ export class OperatorController {
     if (operator !== undefined) this.#drive(operator);
   }
 
-  tick(): void {
+  *tick(): Steps {
     const { table, view } = this.#options;
     const isSettled = view.isWarmedUp();
     for (const operator of [...table.running()]) {
       if (isFinished(operator)) continue;
       if (isSettled && operator.hold === 'stores') this.release(operator);
       else this.#drive(operator);
+      yield 1;
     }
     table.prune(view.nowMs);
   }

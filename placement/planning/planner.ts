@@ -5,12 +5,12 @@ import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
 import { BlockedShards } from './blocked_shards.js';
 import { type CheckResult, checkWork } from './checkers/check_result.js';
-import { checksPerTickMax, patrolPerTickMax, promptChecksMax, retriesPerTickMax, workPerTurnMax } from '../limits.js';
-import { finish, type Steps } from '../paced_work.js';
+import { checksPerTickMax, patrolPerTickMax, promptChecksMax, retriesPerTickMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { type ControllerOptions, OperatorController } from '../operators/controller.js';
-import { isMerge, type OperatorPlan } from '../operators/operator.js';
+import { isMerge } from '../operators/operator.js';
 import { OperatorTable } from '../operators/operator_table.js';
 import { balanceLeaders } from './schedulers/balance_leaders.js';
 import { balanceReplicas } from './schedulers/balance_replicas.js';
@@ -151,58 +151,54 @@ export class Planner {
     this.table.shardRemoved(shardId);
   }
 
-  /** Drives operators, and then checks shards. */
-  tick(isTimeUp = (): boolean => false): void {
-    this.controller.tick();
-    this.checkShards(isTimeUp);
-  }
-
-  /** Checks shards up to the per-tick limits, and until the time is up. */
-  checkShards(isTimeUp: () => boolean): void {
+  /** Checks shards up to the per-tick limits. */
+  *checkShards(): Steps {
     if (!this.#options.view.isWarmedUp()) return;
     this.#noticeDownStores();
     this.#takeFromBacklogs();
     this.#takeWaiting();
     this.#fillFromPatrol();
-    const context = this.context();
+    let context: PlanningContext | null = null;
     let left = checksPerTickMax;
     for (const shardId of this.#toCheck.keys()) {
+      if (context === null && !this.#options.view.isWarmedUp()) return;
       this.#toCheck.delete(shardId);
-      left -= this.#check(shardId, context);
-      if (left > 0 && !isTimeUp()) continue;
+      const work = this.#check(shardId, (context ??= this.context()));
+      left -= work;
+      const wasPaused = yield work;
+      if (wasPaused) context = null;
+      if (left > 0) continue;
       // Throttled repairs return at every tick, and would otherwise keep their range at the front.
       this.#toCheck.moveRangeToEnd(shardId);
       break;
     }
   }
 
-  /** Runs one round of the schedulers without a pause. */
-  schedule(): void {
-    finish(this.scheduleInSteps(() => () => false));
-  }
-
-  /** Runs one round. `beginSlice` returns a function that tells when the round should pause. */
-  *scheduleInSteps(beginSlice: () => () => boolean): Steps {
+  /** Runs one round of the schedulers. */
+  *schedule(): Steps {
     const { view, balanceBlocker } = this.#options;
-    this.#cursors.isTimeUp = beginSlice();
-    yield* this.#run(repairSchedulers, beginSlice, () => view.isWarmedUp());
-    yield* this.#run(balanceSchedulers, beginSlice, () => view.isWarmedUp() && balanceBlocker() === null);
+    yield* this.#run(repairSchedulers, () => view.isWarmedUp());
+    yield* this.#run(balanceSchedulers, () => view.isWarmedUp() && balanceBlocker() === null);
   }
 
-  *#run(schedulers: readonly Scheduler[], beginSlice: () => () => boolean, mayRun: () => boolean): Steps {
+  *#run(schedulers: readonly Scheduler[], mayRun: () => boolean): Steps {
+    // Building a context visits every store, so it is kept while nothing changes.
     let context: PlanningContext | null = null;
-    for (const scheduler of schedulers) {
-      if (this.#cursors.isTimeUp()) {
-        yield workPerTurnMax;
-        this.#cursors.isTimeUp = beginSlice();
-        context = null;
-      }
+    const due = [...schedulers];
+    for (const [at, scheduler] of due.entries()) {
       if (context === null && !mayRun()) return;
       this.#cursors.refill();
-      const plans: readonly OperatorPlan[] = scheduler((context ??= this.context()));
-      if (!plans.every((plan) => this.controller.admit(plan).ok)) return;
-      // Building a context visits every store, so it is kept while nothing changes.
-      if (plans.length > 0) context = null;
+      for (const plan of scheduler((context ??= this.context()))) {
+        if (!this.controller.admit(plan).ok) return;
+        context = null;
+        const wasPaused = yield 1;
+        if (!wasPaused) continue;
+        // The scheduler's context is outdated. It runs once more, because it may have had little of a slice.
+        if (at < schedulers.length) due.push(scheduler);
+        break;
+      }
+      const wasPaused = yield 0;
+      if (wasPaused) context = null;
     }
   }
 

@@ -9,7 +9,7 @@ import { hasLabels, labelsText, locationPath, type PlacementRules, spreadLevels 
 import { SchedulerCursors } from './schedulers/cursors.js';
 import { computeWorkLevels, type WorkLevels } from './work_levels.js';
 
-/** The input of checkers and schedulers. It is valid for one tick of checks or one round of a scheduler. */
+/** The input of checkers and schedulers. It is valid until the planner pauses. */
 export class PlanningContext {
   readonly view: ClusterView;
   readonly operators: OperatorTable;

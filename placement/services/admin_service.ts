@@ -16,7 +16,7 @@ import {
   planKeyspace,
 } from '../leader/keyspace_creation.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
-import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, workPerTurnMax } from '../limits.js';
+import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, sliceWorkMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
 import { findQuorumLoss } from '../operators/quorum_check.js';
@@ -284,7 +284,7 @@ function* listShards(
   if (request.storeId !== 0) member.state.stores.find(request.storeId);
   const limit = request.limit === 0 ? shardsPerPageDefault : Math.min(request.limit, shardsPerPageMax);
   const onStore = request.storeId === 0 ? null : state.shards.idsOn(request.storeId);
-  const isSmall = keyspace !== undefined && state.shards.countShards(keyspace.keyspaceId) <= workPerTurnMax;
+  const isSmall = keyspace !== undefined && state.shards.countShards(keyspace.keyspaceId) <= sliceWorkMax;
   // Sorting a small keyspace is cheaper than searching all shards for it.
   const ids = isSmall
     ? Array.from(state.shards.in(keyspace.keyspaceId), ({ shardId }) => shardId)

@@ -47,7 +47,7 @@ function keyspaceRestoring(name: string): TypedError {
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
-  const storeFrames = new StoreFrameQueue(member.options.runtime);
+  const storeFrames = new StoreFrameQueue();
   return {
     getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
       clusterId: reportedClusterId(ctx),

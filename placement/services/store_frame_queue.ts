@@ -1,29 +1,13 @@
-import type { Runtime } from '../../src/base/runtime.js';
-import { framePauseMsMax, reportingStoresMax, turnsBetweenFrames } from '../limits.js';
-import { PacedWork } from '../paced_work.js';
+import { reportingStoresMax } from '../limits.js';
 
 /**
- * Decides when the frames of the stores are handled. All stores report all of their shards to a new leader at
- * once, which would stall it and cause the next election.
- *
- * - Frames are handled in slices. Node.js accepts one connection per iteration of the event loop, so several
- *   iterations lie between two slices, unless the iterations are slow.
- * - Only a few stores are admitted with large frames, in the order of their arrival. Their reports are thus
- *   complete early, and the heartbeats of the other stores wait behind few slices.
+ * All stores report all of their shards to a new leader simultaneously. Only a few are admitted with large
+ * frames, in the order of their arrival. Their reports are thus complete early, and the heartbeats of the
+ * other stores wait behind few slices.
  */
 export class StoreFrameQueue {
-  readonly paced: PacedWork;
   readonly #admitted = new Set<object>();
   readonly #queued = new Map<object, () => void>();
-
-  constructor(runtime: Pick<Runtime, 'nextTurn' | 'nowMs'>) {
-    const pause = (turns: number, untilMs: number, fn: () => void): void =>
-      runtime.nextTurn(() => (turns === 1 || runtime.nowMs() >= untilMs ? fn() : pause(turns - 1, untilMs, fn)));
-    this.paced = new PacedWork({
-      nowMs: () => runtime.nowMs(),
-      nextTurn: (fn) => pause(turnsBetweenFrames, runtime.nowMs() + framePauseMsMax, fn),
-    });
-  }
 
   /** Returns whether the stream may continue with a large frame. If not, `onAdmitted` is called later. */
   admit(stream: object, onAdmitted: () => void): boolean {

@@ -36,7 +36,7 @@ function isLarge(frame: WaitingFrame): boolean {
 
 /**
  * Serves the stream of one store. The first frame identifies the store, and the session lasts until either
- * side closes it or leadership is lost. Its frames wait, undecoded, for their turn in the shared queue.
+ * side closes it or leadership is lost. Its frames wait, undecoded, until the member has time for them.
  */
 export class StoreSessionCall {
   readonly #member: PlacementMember;
@@ -73,7 +73,7 @@ export class StoreSessionCall {
     this.#waiting.push(frame);
     if (!this.#isTaking) {
       this.#isTaking = true;
-      this.#queue.paced.start(this.#takeWaiting());
+      this.#member.paced.start('reports', this.#takeWaiting());
     }
     if (this.#waiting.length === 0 || frame === null) return;
     this.#setBacklog(true);
@@ -81,7 +81,7 @@ export class StoreSessionCall {
   }
 
   *#takeWaiting(): Steps {
-    const resume = (): void => this.#queue.paced.start(this.#takeWaiting());
+    const resume = (): void => this.#member.paced.start('reports', this.#takeWaiting());
     for (let taken = 1, [next] = this.#waiting; next !== undefined; taken++, [next] = this.#waiting) {
       // The first frame needs no admission, because the leader does not know the store without it.
       if (next !== null && this.#session !== null && isLarge(next) && !this.#queue.admit(this, resume)) return;

@@ -1,7 +1,7 @@
-import { keyBandsMax, keyColumnsMax, workPerTurnMax } from '../limits.js';
+import { keyBandsMax, keyColumnsMax, mappedShardsPerSample, samplesPerColumn } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterView } from './cluster_view.js';
-import type { ShardLoad } from './recent_activity.js';
+import type { RecentActivity, ShardLoad } from './recent_activity.js';
 
 export type FindLoad = (shardId: number) => ShardLoad;
 
@@ -23,29 +23,22 @@ export interface KeyColumn {
 export class KeyColumns {
   /** Oldest first. */
   readonly all: KeyColumn[] = [];
+  readonly #view: ClusterView;
+  readonly #activity: RecentActivity;
+  #samplesUntilColumn = 0;
 
-  #building: Steps | null = null;
-
-  /** Begins a column, unless the previous one is still being built. */
-  add(view: ClusterView, measuring: Steps<FindLoad>, atWallMs: number): void {
-    this.#building ??= this.#build(view, measuring, atWallMs);
+  constructor(view: ClusterView, activity: RecentActivity) {
+    this.#view = view;
+    this.#activity = activity;
   }
 
-  /** Continues the column by one slice. A large cluster gets fewer columns, at the same cost per second. */
-  *advance(): Steps {
-    for (let left = workPerTurnMax; left > 0 && this.#building !== null;) {
-      const next = this.#building.next();
-      if (next.done === true) this.#building = null;
-      else {
-        left -= next.value;
-        yield next.value;
-      }
-    }
-  }
-
-  *#build(view: ClusterView, measuring: Steps<FindLoad>, atWallMs: number): Steps {
-    const findLoad = yield* measuring;
+  /** Adds a column if one is due. Call it every loadSampleMs. */
+  *sample(atWallMs: number): Steps {
+    if (--this.#samplesUntilColumn > 0) return;
+    const view = this.#view;
     const { state } = view;
+    this.#samplesUntilColumn = Math.max(samplesPerColumn, state.shards.size / mappedShardsPerSample);
+    const findLoad = yield* this.#activity.measureShards();
     const shardsPerBand = Math.max(1, Math.ceil(state.shards.size / keyBandsMax));
     const before = this.all.at(-1)?.keyspaces;
     const keyspaces = new Map<number, Bands>();

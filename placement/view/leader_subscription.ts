@@ -5,11 +5,12 @@ import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { LeaderTable } from './leader_table.js';
 import { deletedLeadersCheckMs, leaderSubscriptionRetryMs } from '../limits.js';
 import type { MemberConnections } from '../members/member_connections.js';
-import { PacedWork } from '../paced_work.js';
+import type { PacedWork } from '../paced_work.js';
 import type { ClusterState } from '../state/cluster_state.js';
 
 export interface LeaderSubscriptionOptions {
   readonly runtime: Runtime;
+  readonly paced: PacedWork;
   readonly logger: Logger;
   readonly connections: MemberConnections;
   readonly leaders: LeaderTable;
@@ -45,10 +46,10 @@ export class LeaderSubscription {
   }
 
   #forgetDeleted(): void {
-    const { runtime, leaders, state } = this.#options;
+    const { paced, leaders, state } = this.#options;
     if (leaders.size <= state().shards.size) return;
     const isDeleted = (shardId: number): boolean => this.#followed !== 0 && state().shards.get(shardId) === undefined;
-    new PacedWork(runtime).start(leaders.forgetDeleted(isDeleted));
+    paced.start('tasks', leaders.forgetDeleted(isDeleted));
   }
 
   #drop(): void {

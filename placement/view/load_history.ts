@@ -1,6 +1,5 @@
 import { z } from 'zod';
 import { addDelays } from '../../src/model/delay_buckets.js';
-import { samplesPerColumn } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
 import type { PlacementCommand } from '../state/commands.js';
@@ -19,16 +18,16 @@ const savedSchema = z.record(z.string(), z.array(z.number().nullable()));
  * leaders.
  */
 export class LoadHistory {
-  readonly keys = new KeyColumns();
+  readonly keys: KeyColumns;
   readonly cluster = new LoadSeries();
   readonly stores = new Map<number, LoadSeries>();
   readonly #view: ClusterView;
   readonly #activity: RecentActivity;
-  #taken = 0;
 
   constructor(view: ClusterView, activity: RecentActivity) {
     this.#view = view;
     this.#activity = activity;
+    this.keys = new KeyColumns(view, activity);
     const { metadata } = view.state;
     this.cluster.restore((range) => parseRecord(metadata.get(`${clusterRecordPrefix}load/${range}`), savedSchema));
   }
@@ -48,10 +47,6 @@ export class LoadHistory {
       yield workPerStore;
     }
     this.cluster.add({ ...sumPoints(points), ...countShards(view) }, atWallMs);
-    if (this.#taken++ % samplesPerColumn === 0) {
-      this.keys.add(view, this.#activity.measureShards(), atWallMs);
-      yield* this.keys.advance();
-    }
     return this.cluster.takeUnsaved().map(([range, samples]) => setRecord(`load/${range}`, samples));
   }
 }

@@ -1,8 +1,8 @@
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import type { ReplicaProgress, ShardReport } from '../../src/gen/skerry/v1/placement.js';
-import { workPerTurnMax } from '../limits.js';
-import { advance, type Steps } from '../paced_work.js';
+import { sliceWorkMax } from '../limits.js';
+import { finish, type Steps } from '../paced_work.js';
 import { labelsText, type PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import { findUnmetRule, type ShardPolicy } from '../planning/rules/shard_policy.js';
@@ -89,7 +89,7 @@ interface StoreFacts {
  * Running totals over all shards, so that health, metrics and quotas never visit every shard.
  *
  * A shard is counted again whenever it changes. A change of a store or a keyspace affects many shards, which
- * refresh() and recount() count again in slices. Until then the totals lag, and `isComplete` is false.
+ * recount() counts again in slices. Until then the totals lag, and `isComplete` is false.
  */
 export class ShardCensus {
   readonly #view: CountedView;
@@ -154,20 +154,19 @@ export class ShardCensus {
     this.#restart(`keyspace ${keyspaceId}`, this.#countKeyspace(keyspaceId));
   }
 
-  /** Notices changes of stores and keyspaces, and recounts one slice. That suffices in a small cluster. */
-  refresh(work = workPerTurnMax): void {
+  /** Notices changes of stores and keyspaces. A small cluster is also recounted immediately. */
+  refresh(): void {
     this.#noticeKeyspaces(this.#noticeStores());
-    advance(this.recount(), work);
+    if (this.#view.state.shards.size <= sliceWorkMax) finish(this.recount());
   }
 
   /** Continues until the totals are complete. */
   *recount(): Steps {
     for (const [subject, steps] of this.#recounts) {
       while (this.#recounts.get(subject) === steps) {
-        if (advance(steps, recountSlice)) this.#recounts.delete(subject);
-        else yield recountSlice;
+        if (steps.next().done === true) this.#recounts.delete(subject);
+        yield 1;
       }
-      yield 1;
     }
   }
 
@@ -332,8 +331,6 @@ export class ShardCensus {
   }
 }
 
-/** The shards that a recount visits between two yields. */
-const recountSlice = 256;
 const noTotals: Readonly<KeyspaceTotals> = new KeyspaceTotals();
 
 function addCount<Key>(counts: Map<Key, number>, key: Key, by: 1 | -1): void {

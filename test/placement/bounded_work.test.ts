@@ -8,7 +8,7 @@ import type { PageContext } from '../../placement/dashboard/page_query.js';
 import { buildPage } from '../../placement/dashboard/pages.js';
 import { LeaderTasks } from '../../placement/leader/leader_tasks.js';
 import { LeaderWork } from '../../placement/leader/leader_work.js';
-import { activityWindowMs, checksPerTickMax, loadSampleMs, workPerTurnMax } from '../../placement/limits.js';
+import { activityWindowMs, checksPerTickMax, loadSampleMs, sliceWorkMax } from '../../placement/limits.js';
 import { finish } from '../../placement/paced_work.js';
 import { placementRegistry } from '../../placement/placement_metrics.js';
 import { examineWithoutLeader } from '../../placement/services/cluster_status.js';
@@ -80,7 +80,7 @@ async function measure(name: string, run: () => Promise<unknown>): Promise<void>
 }
 
 /** A little more than three slices, so that every sliced walk reaches its limit. */
-const shardsPerFiveStores = 3 * Math.max(checksPerTickMax, workPerTurnMax) + 12;
+const shardsPerFiveStores = 3 * Math.max(checksPerTickMax, sliceWorkMax) + 12;
 
 /** Runs the handlers of a cluster whose stores have the same number of replicas at every scale. */
 async function measureHandlers(scale: number): Promise<Map<string, number>> {
@@ -106,7 +106,7 @@ async function measureHandlers(scale: number): Promise<Map<string, number>> {
   const { isComplete, unhealthy } = cluster.work.view.census;
   if (!isComplete || unhealthy.withoutLeader > 0) throw new Error('the cluster has not become healthy');
   await measure('the start of a leader', async () => {
-    const { state, leaders, proposer, options } = member;
+    const { state, leaders, proposer, paced, options } = member;
     const callbacks = {
       catchUp: (ms: number) => member.catchUp(ms),
       routeChanged: () => 0,
@@ -114,7 +114,7 @@ async function measureHandlers(scale: number): Promise<Map<string, number>> {
       memberList: () => member.memberList(),
     };
     const applied = { term: 1, index: 1 };
-    const next = new LeaderWork({ ...options, ...callbacks, state: () => state, applied, leaders, proposer });
+    const next = new LeaderWork({ ...options, ...callbacks, state: () => state, applied, leaders, proposer, paced });
     await clock.settle();
     next.close('');
   });

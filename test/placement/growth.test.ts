@@ -14,7 +14,7 @@ function twoStores(phase: 'single' | 'replicated' | null, replicaCount = 1): Fix
 }
 
 const movesReplicas = ({ context }: FixedView): boolean =>
-  [balanceReplicas, scatterKeyspaces].some((schedule) => schedule(context()).length > 0);
+  [balanceReplicas, scatterKeyspaces].some((schedule) => [...schedule(context())].length > 0);
 
 t.test('a growing cluster moves no replica before its shard has all copies', async (t) => {
   t.equal(movesReplicas(twoStores('single')), false);

@@ -1,21 +1,22 @@
 import { Registry } from 'prom-client';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
+import type { Runtime } from '../../src/base/runtime.js';
 import { createMeter } from '../../src/net/transport/port/metrics.js';
 import { LeaderTasks } from '../../placement/leader/leader_tasks.js';
-import { scrapeSliceSeriesMax, sliceMsMax, workPerTurnMax } from '../../placement/limits.js';
+import { reportPauseIterations, sliceMsMax, sliceWorkMax } from '../../placement/limits.js';
 import { PacedRegistry } from '../../placement/paced_registry.js';
-import { PacedWork, type Steps } from '../../placement/paced_work.js';
+import { inOneStep, PacedWork, type Steps } from '../../placement/paced_work.js';
 import { ShardIndex } from '../../placement/state/shard_ranges.js';
 
-t.test('computations take turns, and each iteration of the event loop does a bounded amount of work', async (t) => {
+t.test('computations alternate, and each iteration of the event loop does a bounded amount of work', async (t) => {
   const turns: (() => void)[] = [];
   const paced = new PacedWork({ nowMs: () => 0, nextTurn: (fn) => void turns.push(fn) });
   let done = '';
   function* work(name: string, steps: number): Steps<string> {
     for (let step = 0; step < steps; step++) {
       done += name;
-      yield workPerTurnMax / 2;
+      yield sliceWorkMax / 2;
     }
     return name;
   }
@@ -35,13 +36,71 @@ t.test('computations take turns, and each iteration of the event loop does a bou
   t.equal(await paced.run(work('c', 1)), 'c', 'later computations still run');
 });
 
+/** Runs computations whose steps each take a slice. Returns their initials, with a dot between iterations. */
+function traceSlices(stepsByPriority: readonly (readonly [Parameters<PacedWork['start']>[0], number])[]): string {
+  const due: (() => void)[] = [];
+  const paced = new PacedWork({ nowMs: () => 0, nextTurn: (fn) => void due.push(fn) });
+  let trace = '';
+  function* work(name: string, steps: number): Steps {
+    for (let step = 0; step < steps; step++) {
+      trace += name.charAt(0);
+      yield sliceWorkMax;
+    }
+  }
+  for (const [priority, steps] of stepsByPriority) paced.start(priority, work(priority, steps));
+  while (due.length > 0) {
+    trace += '.';
+    for (const fn of due.splice(0)) fn();
+  }
+  return trace.replace(/\.+$/, '');
+}
+
+t.test('all priorities share one slice, higher ones go first, and none starves', async (t) => {
+  t.equal(
+    traceSlices([
+      ['requests', 2],
+      ['tasks', 2],
+      ['commands', 4],
+    ]),
+    'r.c.t.c.t.r.c.c',
+  );
+});
+
+t.test('reports leave iterations for new connections, in which other work continues', async (t) => {
+  t.equal(
+    traceSlices([
+      ['reports', 2],
+      ['tasks', 2],
+    ]),
+    `r.t.t${'.'.repeat(reportPauseIterations - 2)}r`,
+  );
+});
+
+t.test('a yield tells whether the computation was paused', async (t) => {
+  function* work(): Steps<boolean[]> {
+    return [yield 1, yield sliceWorkMax, yield 1];
+  }
+  const paced = new PacedWork({ nowMs: () => 0, nextTurn: (fn) => void setImmediate(fn) });
+  t.strictSame(await paced.run(work()), [false, true, false]);
+});
+
+t.test('the exception of a task reaches the event loop, even if a request started the slice', async (t) => {
+  const due: (() => void)[] = [];
+  const paced = new PacedWork({ nowMs: () => 0, nextTurn: (fn) => void due.push(fn) });
+  const fail = (): void => {
+    throw new Error('violated');
+  };
+  await paced.run(inOneStep(() => paced.start('tasks', inOneStep(fail))));
+  t.throws(() => due.shift()?.(), /violated/);
+});
+
 t.test('a slice of slow steps ends at its time limit', async (t) => {
   const turns: (() => void)[] = [];
   let nowMs = 0;
   function* work(): Steps {
     for (; ; yield 1) nowMs += sliceMsMax / 4;
   }
-  new PacedWork({ nowMs: () => nowMs, nextTurn: (fn) => void turns.push(fn) }).start(work());
+  new PacedWork({ nowMs: () => nowMs, nextTurn: (fn) => void turns.push(fn) }).start('tasks', work());
   t.equal(nowMs, sliceMsMax);
   turns.shift()?.();
   t.equal(nowMs, 2 * sliceMsMax);
@@ -55,7 +114,7 @@ t.test('short computations that start in one iteration share its time limit', as
     yield 0;
     nowMs += sliceMsMax / 2;
   }
-  for (let started = 0; started < 5; started++) paced.start(work());
+  for (let started = 0; started < 5; started++) paced.start('tasks', work());
   t.equal(nowMs, sliceMsMax);
   turns.shift()?.();
   t.equal(nowMs, 2 * sliceMsMax);
@@ -64,7 +123,7 @@ t.test('short computations that start in one iteration share its time limit', as
 t.test("the leader's slow tasks run in separate iterations, do not pile up, and end with the term", async (t) => {
   const [turns, timers]: [(() => void)[], (() => void)[]] = [[], []];
   let [nowMs, done] = [0, ''];
-  const tasks = new LeaderTasks({
+  const runtime: Runtime = {
     ...nodeRuntime(),
     nowMs: () => nowMs,
     nextTurn: (fn) => void turns.push(fn),
@@ -72,7 +131,8 @@ t.test("the leader's slow tasks run in separate iterations, do not pile up, and 
       timers.push(fn);
       return { cancel: () => undefined };
     },
-  });
+  };
+  const tasks = new LeaderTasks(runtime, new PacedWork(runtime), () => undefined);
   for (const name of 'abc') {
     tasks.every(1, () => {
       done += name;
@@ -99,18 +159,23 @@ t.test('a slow scrape pauses within a large metric, and has the text of an ordin
   let [nowMs, turns] = [0, 0];
   const nextTurn = (fn: () => void): void => {
     turns++;
-    fn();
+    setImmediate(fn);
   };
-  const [paced, plain] = [new PacedRegistry({ nowMs: () => (nowMs += sliceMsMax), nextTurn }, () => 0), new Registry()];
-  const series = Array.from({ length: 10 * scrapeSliceSeriesMax + 1 }, (_, at) => [{ name: `"${at}\n` }, at] as const);
+  const [paced, plain] = [
+    new PacedRegistry(new PacedWork({ nowMs: () => (nowMs += sliceMsMax), nextTurn }), () => 0),
+    new Registry(),
+  ];
+  const series = Array.from({ length: 100 }, (_, at) => [{ name: `"${at}\\\n` }, at] as const);
   for (const { gauge, counter, histogram } of [createMeter(paced), createMeter(plain)]) {
     gauge('many', 'Many\nseries.', () => series, ['name']);
     gauge('none', 'No series.', () => [], ['name']);
+    gauge('huge', 'No limit.', () => Infinity);
+    gauge('tiny', 'No limit.', () => -Infinity);
     counter('one_total', 'One series.', () => 7);
     histogram('delay', 'A histogram.', () => ({ bounds: [1], cumulative: [1, 2], sum: 3 }));
   }
   t.equal(await paced.metrics(), await plain.metrics());
-  t.ok(turns > 10, `${turns} pauses`);
+  t.ok(turns > series.length, `${turns} pauses`);
 });
 
 t.test('an iteration over an index continues after the index has changed', async (t) => {

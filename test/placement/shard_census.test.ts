@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { Partitioning, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import { StoreReport } from '../../src/gen/skerry/v1/placement.js';
-import { firstReportsPauseMs, workPerTurnMax } from '../../placement/limits.js';
+import { firstReportsPauseMs, sliceWorkMax } from '../../placement/limits.js';
 import { finish } from '../../placement/paced_work.js';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { voterStores } from '../../placement/services/zone_warnings.js';
@@ -116,7 +116,11 @@ class RandomCluster {
         if (shard !== undefined) state.shards.drop(shard);
         view.forgetShard(shardId);
       },
-      () => view.census.refresh(),
+      () => {
+        view.census.refresh();
+        const steps = view.census.recount();
+        for (let left = sliceWorkMax; left > 0 && steps.next().done !== true;) left--;
+      },
     ])();
   }
 }
@@ -198,11 +202,11 @@ t.test('the running totals equal a full recount after random changes', async (t)
 });
 
 t.test('the totals are also exact if the cluster changes during a recount', async (t) => {
-  t.equal(findDifference(new RandomCluster(1, 1.25 * workPerTurnMax), rounds(5), 60), null);
+  t.equal(findDifference(new RandomCluster(1, 1.25 * sliceWorkMax), rounds(5), 60), null);
 });
 
 t.test('a new leader does not know the health until the shards have reported and are counted', async (t) => {
-  const cluster = new RandomCluster(1, 1.25 * workPerTurnMax);
+  const cluster = new RandomCluster(1, 1.25 * sliceWorkMax);
   const { view, state } = cluster;
   const [silent, ...others] = state.shards.all();
   for (const storeId of storeIds) cluster.heartbeat(storeId);

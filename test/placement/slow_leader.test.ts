@@ -3,14 +3,15 @@ import { must } from '../../src/base/assert.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { HeldReplica } from '../../src/gen/skerry/v1/placement.js';
-import { checksPerTickMax, firstReportsWaitMs, waitingFramesMax, workPerTurnMax } from '../../placement/limits.js';
+import { checksPerTickMax, firstReportsWaitMs, waitingFramesMax, sliceWorkMax } from '../../placement/limits.js';
+import { finish } from '../../placement/paced_work.js';
 import { furtherTest } from '../support/rounds.js';
 import { reasonOf } from './support/scripted_cluster.js';
 import { reportFrames, SeededCluster } from './support/seeded_cluster.js';
 
 const everySecond = { reportIntervalMs: 1_000 };
 /** A frame that takes a whole slice. */
-const large = { noLongerLed: new Array<number>(workPerTurnMax).fill(0) };
+const large = { noLongerLed: new Array<number>(sliceWorkMax).fill(0) };
 
 /** From now on, each iteration of the leader's event loop takes this long. */
 function slowDown({ member: { options } }: SeededCluster, iterationMs: number): void {
@@ -93,7 +94,7 @@ t.test('a store is not overdue while first frames wait for a new leader', async 
   const cluster = await SeededCluster.start(40);
   const { clock } = cluster.scripted.group;
   const { view } = cluster.work;
-  const held = new Array<HeldReplica>(workPerTurnMax).fill(HeldReplica.create());
+  const held = new Array<HeldReplica>(sliceWorkMax).fill(HeldReplica.create());
   slowDown(cluster, 400);
   for (const storeId of cluster.storeIds.slice(1)) cluster.connect(storeId, { held });
   await clock.advance(1.1 * view.times.storeDisconnectMs);
@@ -117,7 +118,7 @@ furtherTest(t, 'a report that needs an operator does not queue behind the first 
   const { planner } = cluster.work;
   cluster.work.hasIds(4, 0);
   await clock.advance(100);
-  planner.tick();
-  planner.tick();
+  finish(planner.checkShards());
+  finish(planner.checkShards());
   t.equal(planner.table.onShard(report.shard?.shardId ?? 0)?.plan.kind, 'split-shard');
 });

@@ -11,7 +11,7 @@ import {
   sessionBacklogMax,
   watcherBacklogMax,
   watchersMin,
-  routesPerTurnMax,
+  sliceWorkMax,
 } from '../../placement/limits.js';
 import { CatalogFeed } from '../../placement/leader/catalog_feed.js';
 import { assertMatch } from '../support/assertions.js';
@@ -19,6 +19,7 @@ import { RouteFeed } from '../../placement/leader/route_feed.js';
 import type { WatchSink } from '../../placement/leader/route_feed.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { StoreSessions } from '../../placement/leader/store_sessions.js';
+import { PacedWork } from '../../placement/paced_work.js';
 
 /** A runtime whose turns the test runs manually. */
 function turns(): { runtime: Runtime; turn: () => void } {
@@ -38,6 +39,10 @@ function turns(): { runtime: Runtime; turn: () => void } {
     for (const fn of queue.splice(0)) fn();
   };
   return { runtime, turn };
+}
+
+function withPacing(runtime: Runtime): { runtime: Runtime; paced: PacedWork } {
+  return { runtime, paced: new PacedWork(runtime) };
 }
 
 function shardOf(shardId: number, keyspaceId = 1): Shard {
@@ -104,7 +109,7 @@ const noMembers = (): MemberList => MemberList.create();
 t.test('sends a listing in frames, and marks the last frame', async (t) => {
   const { runtime } = turns();
   const state = stateWith(routesPerFrameMax + 1);
-  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
   const sink = new Sink();
   feed.watch(1, false, sink);
   t.strictSame(
@@ -120,7 +125,7 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   const { runtime, turn } = turns();
   const state = stateWith(10);
   const leaders = new LeaderTable();
-  const feed = new RouteFeed(runtime, () => state, leaders, noMembers);
+  const feed = new RouteFeed(withPacing(runtime), () => state, leaders, noMembers);
   const sink = new Sink();
   const watcher = feed.watch(1, false, sink);
   const foreign = new Sink();
@@ -150,7 +155,7 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
 t.test('closes the stream of a watcher whose backlog exceeds the limit', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(1);
-  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
   const sink = new Sink();
   sink.accepts = false;
   feed.watch(0, false, sink);
@@ -166,7 +171,7 @@ t.test('closes the stream of a watcher whose backlog exceeds the limit', async (
 t.test('rejects watchers above the limit, and closes mirrors when leadership is lost', async (t) => {
   const { runtime } = turns();
   const state = stateWith(1);
-  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
   const mirror = new Sink();
   feed.watch(0, true, mirror);
   for (let i = 1; i < watchersMin; i++) feed.watch(0, false, new Sink());
@@ -180,7 +185,7 @@ t.test('accepts more watchers while the member has capacity, and spreads the ret
   const state = stateWith(1);
   let hasCapacity = true;
   const feed = new RouteFeed(
-    turns().runtime,
+    withPacing(turns().runtime),
     () => state,
     new LeaderTable(),
     noMembers,
@@ -197,7 +202,7 @@ t.test('accepts more watchers while the member has capacity, and spreads the ret
 t.test('sends no routes while the keyspace is above the limit of a watcher', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(5);
-  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
   const sink = new Sink();
   feed.watch(1, false, sink, 4);
   assertMatch(t, sink.frames, [{ onDemand: true, initialDone: true }]);
@@ -214,12 +219,12 @@ t.test('sends no routes while the keyspace is above the limit of a watcher', asy
 
 t.test('shares a large listing, sends it in slices, and adds the changes since it began', async (t) => {
   const { runtime, turn } = turns();
-  const shards = 2 * routesPerTurnMax;
+  const shards = 2 * sliceWorkMax;
   const state = stateWith(shards);
-  const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
   const [first, second] = [new Sink(), new Sink()];
   feed.watch(1, false, first);
-  t.equal(first.frames.length, routesPerTurnMax / routesPerFrameMax);
+  t.equal(first.frames.length, sliceWorkMax / routesPerFrameMax);
   feed.routeChanged(7);
   feed.watch(1, false, second);
   for (let i = 0; i < 10; i++) turn();
@@ -256,7 +261,7 @@ t.test('sends the commands of a turn in bounded frames, and drops those above th
   const { runtime, turn } = turns();
   const state = stateWith(0);
   const sessions = new StoreSessions(
-    runtime,
+    withPacing(runtime),
     () => state,
     noMembers,
     () => undefined,
@@ -289,7 +294,7 @@ t.test('a store learns of removed stores, including those removed while it was d
   for (const address of ['a:1', 'b:1', 'c:1']) register(address);
   state.apply({ kind: 'removeStore', storeId: 2 });
   const sessions = new StoreSessions(
-    runtime,
+    withPacing(runtime),
     () => state,
     noMembers,
     () => undefined,
@@ -315,7 +320,7 @@ t.test('a store learns of removed stores, including those removed while it was d
 t.test('a frame holds fewer commands if they are large', async (t) => {
   const { runtime, turn } = turns();
   const sessions = new StoreSessions(
-    runtime,
+    withPacing(runtime),
     () => stateWith(0),
     noMembers,
     () => undefined,
@@ -337,7 +342,7 @@ t.test('a frame holds fewer commands if they are large', async (t) => {
 t.test('a second session of a store replaces the first, and losing leadership redirects all stores', async (t) => {
   const { runtime } = turns();
   const sessions = new StoreSessions(
-    runtime,
+    withPacing(runtime),
     () => stateWith(0),
     noMembers,
     () => undefined,

@@ -25,6 +25,7 @@ import { Planner } from '../../../placement/planning/planner.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
+import { finish } from '../../../placement/paced_work.js';
 import { failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
 import { type Copy, advanceCopies } from './sim_copies.js';
 import { fromKey, SimTraffic, toKey } from './sim_traffic.js';
@@ -268,8 +269,11 @@ export class SimCluster {
     for (const { storeId, command } of commands) this.#execute(storeId, command);
     for (const sim of this.#leaderless) this.#elect(sim);
     for (const sim of this.#catchingUp) this.#catchUp(sim);
-    this.#timed('tick', () => this.planner.tick());
-    if (this.#ticks % scheduleEveryTicks === 0) this.#timed('round', () => this.planner.schedule());
+    this.#timed('tick', () => {
+      finish(this.planner.controller.tick());
+      finish(this.planner.checkShards());
+    });
+    if (this.#ticks % scheduleEveryTicks === 0) this.#timed('round', () => finish(this.planner.schedule()));
     if (this.planner.table.size > 0) this.lastBusyMs = this.nowMs;
   }
 

@@ -15,7 +15,7 @@ import { balanceTolerance, planRound } from './scheduler.js';
  * picks the shard that also evens out the load best. A hot shard is transferred only if no other shard can
  * be, and only if that evens out the load. Otherwise hotShards would move it back.
  */
-export function balanceLeaders(context: PlanningContext): OperatorPlan[] {
+export function balanceLeaders(context: PlanningContext): Iterable<OperatorPlan> {
   return planRound(context, (plannedShardIds) => nextTransfer(context, plannedShardIds));
 }
 

@@ -19,16 +19,15 @@ import { balanceTolerance, fairShare, planRound } from './scheduler.js';
  * with a lower score, and only if the difference exceeds the tolerance. Each move therefore reduces the
  * imbalance, and none is undone later.
  */
-export function balanceReplicas(context: PlanningContext): OperatorPlan[] {
+export function* balanceReplicas(context: PlanningContext): Iterable<OperatorPlan> {
   // Repairs and drains already choose the emptiest stores, so an imbalance during them is temporary.
-  if (isRepairing(context)) return [];
+  if (isRepairing(context)) return;
   for (const shardClass of shardClasses) {
     // Each choice gets its own budget, so that one that finds nothing cannot starve the next one.
     context.cursors.refill();
-    const plans = planRound(context, (plannedShardIds) => nextMove(context, shardClass, plannedShardIds));
-    if (plans.length > 0) return plans;
+    const planned = yield* planRound(context, (plannedShardIds) => nextMove(context, shardClass, plannedShardIds));
+    if (planned > 0) return;
   }
-  return [];
 }
 
 function isRepairing({ operators }: PlanningContext): boolean {

@@ -28,8 +28,6 @@ class Durations {
 export class SchedulerCursors {
   /** The stores that are overloaded. */
   readonly overloads = new Durations();
-  /** Whether the round has taken so long that a scheduler should stop after its current plan. */
-  isTimeUp = (): boolean => false;
   readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
   #left = candidatesPerRoundMax;
   #keyspaces: IterableIterator<KeyspaceRecord> | null = null;

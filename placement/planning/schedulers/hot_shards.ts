@@ -23,7 +23,7 @@ import { planRound } from './scheduler.js';
  *
  * The target of a change ends up with clearly less work than the source had, so no change is reversed.
  */
-export function hotShards(context: PlanningContext): OperatorPlan[] {
+export function hotShards(context: PlanningContext): Iterable<OperatorPlan> {
   const { view, loads, workLevels, cursors } = context;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   const overloaded = stores.filter(({ work }) => work > workLevels.overloaded).map(({ store }) => store.storeId);

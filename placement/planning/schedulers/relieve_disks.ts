@@ -13,7 +13,7 @@ import { planRound } from './scheduler.js';
  * Moves replicas off disks that are too full, to stores that still have space afterwards. It is a repair, so
  * it also runs while balancing is paused. It never weakens the placement rules of a shard.
  */
-export function relieveDisks(context: PlanningContext): OperatorPlan[] {
+export function relieveDisks(context: PlanningContext): Iterable<OperatorPlan> {
   return planRound(context, (plannedShardIds) => nextMove(context, plannedShardIds));
 }
 

@@ -3,28 +3,27 @@ import type { PlanningContext } from '../planning_context.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { addInFlight, type StoreLoad } from '../../view/store_loads.js';
 
-/** Examines the whole cluster and plans changes that balance it. */
-export type Scheduler = (context: PlanningContext) => readonly OperatorPlan[];
+/** Examines the whole cluster and plans changes that balance it. The planner may stop after any plan. */
+export type Scheduler = (context: PlanningContext) => Iterable<OperatorPlan>;
 
 /**
  * Plans changes until there are no more or the round reaches its limit. Each change counts as in flight when
  * the next one is planned. `plannedShardIds` holds the shards that already have a plan in this round.
+ * Returns the number of plans.
  */
-export function planRound(
-  { loads, view, cursors }: PlanningContext,
+export function* planRound(
+  { loads, view }: PlanningContext,
   nextPlan: (plannedShardIds: ReadonlySet<number>) => OperatorPlan | null,
-): OperatorPlan[] {
-  const plans: OperatorPlan[] = [];
+): Generator<OperatorPlan, number> {
   const plannedShardIds = new Set<number>();
-  while (plans.length < operatorsPerRoundMax) {
+  while (plannedShardIds.size < operatorsPerRoundMax) {
     const plan = nextPlan(plannedShardIds);
     if (plan === null) break;
-    plans.push(plan);
     plannedShardIds.add(plan.shardId);
     addInFlight(loads, view, plan);
-    if (cursors.isTimeUp()) break;
+    yield plan;
   }
-  return plans;
+  return plannedShardIds.size;
 }
 
 /** The amount that a store of weight 1 would have if the stores were perfectly balanced. */

@@ -2,13 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { buildKeyMap } from '../../../placement/dashboard/key_map.js';
-import {
-  keyBandsMax,
-  keyColumnsMax,
-  keyRowsShownMax,
-  loadSamplesMax,
-  workPerTurnMax,
-} from '../../../placement/limits.js';
+import { keyBandsMax, keyColumnsMax, keyRowsShownMax, loadSamplesMax } from '../../../placement/limits.js';
 import { finish } from '../../../placement/paced_work.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
@@ -52,7 +46,7 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
   });
   const activity = new RecentActivity(view);
   const history = new LoadHistory(view, activity);
-  finish(history.sample(1_000));
+  finish(history.keys.sample(1_000));
   const map = finish(buildKeyMap({ view, history, activity }, { keyspace: 'ks1' }));
   t.strictSame(
     map.rows.map(({ hottestShardId, values }) => [hottestShardId, ...values]),
@@ -75,7 +69,10 @@ t.test('the load history is bounded regardless of how long the leader runs', asy
   const { view } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, writes: 5 }] });
   const activity = new RecentActivity(view);
   const history = new LoadHistory(view, activity);
-  for (let at = 0; at < 2 * keyColumnsMax + 10; at++) finish(history.sample(at));
+  for (let at = 0; at < 2 * keyColumnsMax + 10; at++) {
+    finish(history.sample(at));
+    finish(history.keys.sample(at));
+  }
   t.equal(history.cluster.samples(15).length, loadSamplesMax);
   t.equal(history.keys.all.length, keyColumnsMax);
   const { columnsAtS } = finish(buildKeyMap({ view, history, activity }, {}));
@@ -118,8 +115,7 @@ furtherTest(t, 'the history and the response stay small with 100,000 shards', as
   const activity = new RecentActivity(view);
   const history = new LoadHistory(view, activity);
   for (let at = 0; at < 4; at++) {
-    finish(history.sample(at * 5_000));
-    for (let slice = 0; slice < count / workPerTurnMax; slice++) finish(history.keys.advance());
+    finish(history.keys.sample(at * 5_000));
   }
   t.equal(history.keys.all.length, 2);
   const { starts } = must(history.keys.all.at(-1)?.keyspaces.get(1), 'the keyspace');

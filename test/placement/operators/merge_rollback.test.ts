@@ -7,6 +7,7 @@ import { outlivesLeader } from '../../../placement/operators/operator_journal.js
 import { fromRecord, toRecord } from '../../../placement/operators/operator_record.js';
 import { decodeCommand, encodeCommand } from '../../../placement/state/command_codec.js';
 import { explainShard } from '../../../placement/planning/explain.js';
+import { finish } from '../../../placement/paced_work.js';
 import { assertMatch } from '../../support/assertions.js';
 import type { Driven } from '../support/driven_controller.js';
 import { driveNeighbours } from '../support/driven_controller.js';
@@ -42,7 +43,7 @@ function merging(): Merging {
   const pass = (ms: number): void => {
     world.view.setTime(world.view.nowMs + ms);
     for (const id of [1, 2, 3, 4]) world.view.storeHeartbeat(id, must(world.view.report(id), 'a report'));
-    world.controller.tick();
+    finish(world.controller.tick());
   };
   return { ...world, operator: admission.operator, report, pass };
 }
@@ -133,7 +134,7 @@ t.test('the next leader continues the rollback of a merge', (t) => {
   const resumed = must(fromRecord(must(record, 'a record'), clocks), 'an operator');
   t.strictSame(resumed.rollback, { to: 'canceled', why: 'enough' });
   next.controller.resume(resumed);
-  next.controller.tick();
+  finish(next.controller.tick());
   t.strictSame(next.sentKinds, ['cancelMerge'], 'and does not begin it once more');
   t.end();
 });

@@ -20,6 +20,7 @@ import type { OperatorRecord } from '../../../placement/state/operator_records.j
 import { operatorRecordFormat } from '../../../placement/state/operator_records.js';
 import { changedRows, restoreRow } from '../../../placement/state/rows.js';
 import { TypedFailure } from '../../../placement/typed_failure.js';
+import { finish } from '../../../placement/paced_work.js';
 import { driveNeighbours } from '../support/driven_controller.js';
 
 const shardId = 1;
@@ -267,7 +268,7 @@ t.test('an operator that waits to be recorded reserves its shard and sends nothi
   const admission = controller.admit(operatorOf(1, {}, steps).plan, 'record');
   if (!admission.ok) throw new Error(admission.reason);
   controller.shardChanged(shardId);
-  controller.tick();
+  finish(controller.tick());
   t.strictSame(sentKinds, []);
   t.equal(operators.onShard(shardId), admission.operator);
   t.equal(controller.admit(operatorOf(2).plan).ok, false);
@@ -284,7 +285,7 @@ t.test('an operator of an earlier leader continues at its step, unless another o
   t.equal(controller.resume(operatorOf(8)), false);
   controller.shardChanged(shardId);
   t.strictSame(sentKinds, [], 'not before the reports of the stores are checked');
-  controller.tick();
+  finish(controller.tick());
   t.strictSame(sentKinds, ['transferLeader']);
   t.equal(operators.byOperatorId(9), taken);
   t.end();

@@ -15,6 +15,7 @@ import type { Operator, OperatorState } from '../../../placement/operators/opera
 import { computePlanEffect, mayTransition, transition } from '../../../placement/operators/operator.js';
 import type { Step } from '../../../placement/operators/step.js';
 import { evaluateStep } from '../../../placement/operators/step.js';
+import { finish } from '../../../placement/paced_work.js';
 import { assertMatch } from '../../support/assertions.js';
 import type { Driven } from '../support/driven_controller.js';
 import { drive } from '../support/driven_controller.js';
@@ -267,7 +268,7 @@ t.test('resends a command only after the resend interval has passed without prog
   cluster.view.setTime(cluster.view.nowMs + stepResendMs);
   // Commands are sent only to stores with a recent heartbeat.
   for (const id of [1, 4]) cluster.view.storeHeartbeat(id, must(cluster.view.report(id)));
-  cluster.controller.tick();
+  finish(cluster.controller.tick());
   t.equal(cluster.sent.length, 2);
 });
 
@@ -288,7 +289,7 @@ t.test('a step that times out ends the operator, and a copy step has a longer ti
     const heard = (ms: number): void => {
       cluster.view.setTime(operator.stepStartedAtMs + ms);
       for (const id of [1, 2, 3, 4]) cluster.view.storeHeartbeat(id, must(cluster.view.report(id)));
-      cluster.controller.tick();
+      finish(cluster.controller.tick());
     };
     heard(timeoutMs);
     t.equal(operator.state, 'running', step.kind);
@@ -311,7 +312,7 @@ t.test('the timeout of a copy grows with the size that the shard had when the st
     const stateAfter = (ms: number): string => {
       view.setTime(operator.stepStartedAtMs + ms);
       for (const id of [1, 2, 3, 4]) view.storeHeartbeat(id, must(view.report(id)));
-      controller.tick();
+      finish(controller.tick());
       return operator.state;
     };
     t.strictSame([stateAfter(timeoutMs), stateAfter(timeoutMs + 1)], ['running', 'timeout'], step.kind);

@@ -44,7 +44,7 @@ for (const { file, of, cases } of readCaseFiles()) {
       }
       const schedule = must(schedulers[of], `a scheduler named ${of}`);
       const round = schedule(fixedView(given.view).context(given.limits));
-      const plans = round.map((plan) => `${plan.shardId}: ${plan.steps.map(describeStep).join('; ')}`);
+      const plans = [...round].map((plan) => `${plan.shardId}: ${plan.steps.map(describeStep).join('; ')}`);
       t.strictSame(plans, given.plans, given.name);
     }
   });

@@ -15,7 +15,7 @@ t.test('limits bound the changes in flight per store and in the cluster', async 
   const shard: ShardSpec = { replicas: { 1: 'v', 2: 'v', 3: 'v' }, leader: 1 };
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: Array.from({ length: 60 }, () => shard) });
   const planned = (scheduler: Scheduler, limits: Partial<typeof moveLimitsDefault>): number =>
-    scheduler(fixed.context(limits)).length;
+    [...scheduler(fixed.context(limits))].length;
   t.equal(planned(balanceReplicas, { movesPerStore: 2 }), 2, 'one store receives two concurrently');
   t.equal(planned(balanceReplicas, { movesPerStore: 50, movesInCluster: 5 }), 5);
   t.equal(planned(balanceLeaders, { transfersPerStore: 3 }), 3, 'one store gives up three concurrently');
@@ -49,10 +49,12 @@ t.test(
 t.test('a scheduler round is bounded, and each plan sees the shards planned before it', async (t) => {
   const fixed = fixedView({ stores: [{}, {}], shards: [{ replicas: { 1: 'v', 2: 'v' }, leader: 1 }] });
   const seen: number[] = [];
-  const plans = planRound(fixed.context(), (taken) => {
-    seen.push(taken.size);
-    return { shardId: 1 + taken.size, kind: 'x', source: 'scheduler', steps: [], reason: '' };
-  });
+  const plans = [
+    ...planRound(fixed.context(), (taken) => {
+      seen.push(taken.size);
+      return { shardId: 1 + taken.size, kind: 'x', source: 'scheduler', steps: [], reason: '' };
+    }),
+  ];
   t.equal(plans.length, operatorsPerRoundMax);
   t.strictSame(seen, [...plans.keys()]);
 });

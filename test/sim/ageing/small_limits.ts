@@ -56,7 +56,7 @@ export const smallLimits: Readonly<Record<string, Readonly<Record<string, Range>
     shardsPerDropMax: tiny,
     droppedShardsRememberedMax: tiny,
     droppedBatchesRememberedMax: tiny,
-    workPerTurnMax: few,
+    sliceWorkMax: few,
     routesPerFrameMax: tiny,
     watcherBacklogMax: few,
     sharedListingChangesMax: tiny,

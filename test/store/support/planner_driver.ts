@@ -16,6 +16,7 @@ import { Scrubber } from '../../../placement/scrub/scrubber.js';
 import type { ScrubVerdict } from '../../../placement/scrub/verdict.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { epochIsNewer } from '../../../placement/state/state_records.js';
+import { finish } from '../../../placement/paced_work.js';
 import type { StoreWorld } from './store_world.js';
 
 const tickMs = 100;
@@ -92,7 +93,8 @@ export class PlannerDriver {
     const { frames } = this.#world.placement;
     for (; this.#framesHandled < frames.length; this.#framesHandled++)
       this.#handleFrame(must(frames[this.#framesHandled], 'a frame'));
-    this.#planner.tick();
+    finish(this.#planner.controller.tick());
+    finish(this.#planner.checkShards());
     this.scrubber.tick();
   }
 
