@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import type { Permissions } from '../../src/access/permissions.js';
 import type { ClusterNamed } from '../../src/model/dashboard_responses.js';
 import { DashboardService, type LookRequest, type LookResponse } from '../../src/gen/skerry/v1/dashboard.js';
@@ -30,7 +31,7 @@ export function dashboardService(member: PlacementMember, dial: Dial, clusterNam
     const named: ClusterNamed = { clusterName: clusterName === '' ? `cluster ${member.state.clusterId}` : clusterName };
     return JSON.stringify({ ...page, ...named });
   };
-  const cache = new Map<string, CachedResponse>();
+  const cache = new BoundedMap<string, CachedResponse>(cachedResponsesMax);
   let cached: LeaderWork | null = null;
   return {
     look: atLeader(member, DashboardService.look, async ({ page, about }, context) => {
@@ -47,10 +48,7 @@ export function dashboardService(member: PlacementMember, dial: Dial, clusterNam
       if (known?.permissions === permissions && beganMs < known.untilMs) return { json: await known.json };
       const json = member.paced.run(buildPage(context, page, about)).then(toJson);
       const response: CachedResponse = { json, permissions, untilMs: Infinity };
-      cache.delete(name);
       cache.set(name, response);
-      const [oldest = ''] = cache.keys();
-      if (cache.size > cachedResponsesMax) cache.delete(oldest);
       try {
         await json;
       } catch (error) {

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import { describePeer, type RoleChange } from '../../src/model/mirror_state.js';
 import type { RoleChangeRecord } from '../../src/gen/skerry/v1/mirror.js';
 import type { RangeDeleteRecords } from '../../src/gen/skerry/v1/placement.js';
@@ -21,7 +22,7 @@ export class StoreAudit {
   readonly #events: EventLog;
   readonly #audit: Audit | undefined;
   /** Every shard reports a change of its role, but a command is logged once. */
-  readonly #logged = new Set<string>();
+  readonly #logged = new BoundedMap<string, true>(roleChangesRememberedMax);
 
   constructor(events: EventLog, audit: Audit | undefined) {
     this.#events = events;
@@ -40,8 +41,7 @@ export class StoreAudit {
     const { timeMs, user, tokenId, keyspaceId, change, peer, claimEpoch, rejection, claimSessionId } = record;
     const key = `${keyspaceId} ${claimEpoch} ${change}` + (rejection === '' ? '' : ` ${claimSessionId} ${user}`);
     if (this.#logged.has(key)) return;
-    const [oldest = ''] = this.#logged.add(key);
-    if (this.#logged.size > roleChangesRememberedMax) this.#logged.delete(oldest);
+    this.#logged.set(key, true);
     const text = eventTexts[change]?.(describePeer(peer)) ?? `changed its role (${change})`;
     if (rejection === '') this.#events.add('keyspace', `keyspace ${keyspace} ${text}`, { user });
     const [time, request] = [new Date(timeMs).toISOString(), { keyspace, keyspaceId, peer }];

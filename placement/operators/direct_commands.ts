@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { directCommandsMax } from '../limits.js';
 import { plural } from '../../src/base/plural.js';
@@ -13,7 +14,7 @@ const firstId = 2 ** 50;
  * command.
  */
 export class DirectCommands {
-  readonly #sent = new Map<number, string>();
+  readonly #sent = new BoundedMap<number, string>(directCommandsMax);
   #nextId = firstId;
   readonly #sink: (storeId: number, command: StoreCommand) => void;
 
@@ -24,10 +25,6 @@ export class DirectCommands {
   send(storeId: number, command: DirectCommand): void {
     const commandId = this.#nextId++;
     this.#sent.set(commandId, describe(command));
-    if (this.#sent.size > directCommandsMax) {
-      const [oldest] = this.#sent.keys();
-      if (oldest !== undefined) this.#sent.delete(oldest);
-    }
     this.#sink(storeId, { commandId, command });
   }
 

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../base/bounded_map.js';
 import { must } from '../base/assert.js';
 import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
@@ -45,7 +46,7 @@ export class EmptySpans {
    */
   #gap: RowRange | null = null;
   #checkpoints: Buffer[] = [];
-  readonly #slowSteps = new Set<string>();
+  readonly #slowSteps = new BoundedMap<string, true>(slowStepsMax);
   readonly #prng = new Prng(1);
   #untilCheckpoint = 1;
   #nextVictim = 0;
@@ -190,8 +191,7 @@ export class EmptySpans {
   #wasSlowBefore(start: Buffer): boolean {
     const name = start.toString('latin1');
     if (this.#slowSteps.delete(name)) return true;
-    if (this.#slowSteps.size >= slowStepsMax) this.#slowSteps.clear();
-    this.#slowSteps.add(name);
+    this.#slowSteps.set(name, true);
     return false;
   }
 

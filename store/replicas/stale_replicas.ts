@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
 import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
@@ -44,7 +45,7 @@ export class StaleReplicas {
   /** The ids of the leaderless replicas by shard, in the order of their next queries. */
   readonly #due = new Map<number, number>();
   /** The ids of the shards of each dropped keyspace. */
-  readonly #dropped = new Map<number, ReadonlySet<number>>();
+  readonly #dropped = new BoundedMap<number, ReadonlySet<number>>(droppedKeyspacesMax);
   #destroying: Promise<void> = Promise.resolve();
 
   constructor(options: StaleReplicasOptions) {
@@ -111,8 +112,6 @@ export class StaleReplicas {
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
     this.#dropped.set(keyspaceId, new Set([...(this.#dropped.get(keyspaceId) ?? []), ...shardIds]));
-    const [oldest] = this.#dropped.keys();
-    if (this.#dropped.size > droppedKeyspacesMax && oldest !== undefined) this.#dropped.delete(oldest);
     return this.#destroyDropped();
   }
 

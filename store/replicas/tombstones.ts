@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
 import { tombstoneDeletionVersion } from '../../src/model/cluster_version.js';
@@ -39,7 +40,7 @@ export class Tombstones {
   /** The shards of the replicas that wait for a confirmation, by replica id. */
   readonly #unconfirmed = new Map<number, number>();
   /** The ids of confirmed members that have not been created yet, oldest first. */
-  readonly #confirmed = new Set<number>();
+  readonly #confirmed = new BoundedMap<number, true>(queriedReplicasMax);
 
   constructor(engine: Engine, runtime: Pick<Runtime, 'nowMs'>, clusterVersion: TimeSource['clusterVersion']) {
     this.#engine = engine;
@@ -92,9 +93,7 @@ export class Tombstones {
 
   /** Rejects only if the engine has failed. */
   async applyVerdicts({ members, removed }: ReplicaVerdicts): Promise<void> {
-    for (const { replicaId } of members) this.#confirmed.add(replicaId);
-    for (const replicaId of this.#confirmed)
-      if (this.#confirmed.size > queriedReplicasMax) this.#confirmed.delete(replicaId);
+    for (const { replicaId } of members) this.#confirmed.set(replicaId, true);
     const deleted: number[] = [];
     for (const { shardId, replicaId } of removed) {
       this.#confirmed.delete(replicaId);

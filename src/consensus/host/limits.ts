@@ -77,10 +77,7 @@ export type HostLimits = Readonly<Record<keyof typeof hostLimits, number>>;
 export const inflightBytesMax = 32 * 1024 * 1024;
 /** Bytes of committed entries that a core delivers before it waits for them to be applied. */
 export const applyingBytesMax = 4 * 1024 * 1024;
-/**
- * The size of a peer's cache of hosts for replicas that its state machine does not know. The cache is cleared
- * when it is full.
- */
+/** The size of a peer's cache of hosts for replicas that its state machine does not know. */
 export const learnedHostsMax = 32;
 /** If one entry reads too many bytes, only this prefix of each value is kept, unless it is needed whole. */
 export const valueHeaderBytes = 64;

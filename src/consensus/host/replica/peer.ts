@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../../base/bounded_map.js';
 import { assert, AssertionError } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { isMember } from '../../../raft/confchange/conf_state.js';
@@ -567,9 +568,8 @@ export class Peer<Result> implements Group<Result>, Replica {
   /** Remembers a replica's host if the state machine does not know it. */
   #learnHost(replicaId: number, hostId: number): void {
     if (this.stateMachine.findHost(replicaId) === hostId) return;
-    const hosts = (this.#learnedHosts ??= new Map<number, number>());
-    if (!hosts.has(replicaId) && hosts.size >= learnedHostsMax) hosts.clear();
-    hosts.set(replicaId, hostId);
+    this.#learnedHosts ??= new BoundedMap(learnedHostsMax);
+    this.#learnedHosts.set(replicaId, hostId);
   }
 }
 

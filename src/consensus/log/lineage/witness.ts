@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../../base/bounded_map.js';
 import type { Runtime } from '../../../base/runtime.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { currentRunId, judgeLineage } from '../../../model/lineage.js';
@@ -16,7 +17,7 @@ export class Witness {
   hasChanged = false;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   /** Ordered by the time of admission. */
-  readonly #records = new Map<number, WitnessRecord>();
+  readonly #records = new BoundedMap<number, WitnessRecord>(witnessedHostsMax);
 
   constructor(runtime: Pick<Runtime, 'nowMs'>, saved: Readonly<Record<number, Lineage>>) {
     this.#runtime = runtime;
@@ -60,9 +61,6 @@ export class Witness {
     const nowMs = this.#runtime.nowMs();
     if (verdict === 'original') markReached('original-replaces-copy');
     else if (isConnected && known !== undefined && nowMs - known.advancedAtMs < runAliveMs) return 'deferred';
-    this.#records.delete(hostId);
-    const [oldest] = this.#records.keys();
-    if (oldest !== undefined && this.#records.size >= witnessedHostsMax) this.#records.delete(oldest);
     this.#records.set(hostId, { lineage: { ...presented }, advancedAtMs: nowMs });
     this.hasChanged = true;
     return 'admitted';
