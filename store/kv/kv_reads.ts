@@ -167,17 +167,8 @@ export class KvReads {
       call,
       [],
       async (_found, filter, retry) => {
-        const result = unchanged()
-          ? await scanShardEncoded(
-              this.#replicas.engine,
-              shard,
-              filter,
-              scan,
-              locks,
-              inOrder,
-              read.lockHorizon ?? Infinity,
-            )
-          : null;
+        const request = { shard, scan, expiry: filter, locks, inOrder, lockHorizon: read.lockHorizon ?? Infinity };
+        const result = unchanged() ? await scanShardEncoded(this.#replicas.engine, request) : null;
         if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
         else if (result === 'overtaken') {

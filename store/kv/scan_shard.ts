@@ -20,25 +20,28 @@ import { findRangeBlocker } from '../transactions/visibility.js';
  */
 export type Overtaken = 'overtaken';
 
+export interface ShardScan {
+  readonly shard: Shard;
+  readonly scan: ScanOp;
+  readonly expiry: ExpiryFilter;
+  /** Null if the scan ignores locks. */
+  readonly locks: LockTable | null;
+  readonly inOrder?: boolean;
+  readonly lockHorizon?: number;
+}
+
 /**
  * Returns the encoded result of scanShard(), or the lock that blocks it. If no row has to be examined, the
  * engine encodes the page and the event loop only passes it on.
  */
-export async function scanShardEncoded(
-  engine: Engine,
-  shard: Shard,
-  expiry: ExpiryFilter,
-  scan: ScanOp,
-  locks: LockTable | null,
-  inOrder: boolean,
-  lockHorizon: number,
-): Promise<Buffer | LockConflict | Overtaken> {
+export async function scanShardEncoded(engine: Engine, request: ShardScan): Promise<Buffer | LockConflict | Overtaken> {
+  const { shard, expiry, scan, locks, inOrder = false } = request;
   const keys = new ShardKeys(shard);
   const { start, end } = keys.scanRange(scan);
   const { reverse, keysOnly, countOnly = false, countBelow } = scan;
   const isFiltered = keys.hashed && scan.prefix.length > 0;
   if (keysOnly || countOnly || isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
-    const page = await scanShard(engine, shard, expiry, scan, locks, inOrder, lockHorizon);
+    const page = await scanShard(engine, request);
     if (page === 'overtaken' || !('rows' in page)) return page;
     return encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
   }
@@ -65,17 +68,10 @@ function pageRows({ limit }: ScanOp): number {
  *   that double in size. The page ends after a bounded number of rows and may be empty with `more` set.
  *
  * nextKey is the startKey of the next forward page, or the endKey of the next reverse page. If a lock blocks
- * a row of the page, the lock is returned instead. Pass null as `locks` to ignore locks.
+ * a row of the page, the lock is returned instead.
  */
-export async function scanShard(
-  engine: Engine,
-  shard: Shard,
-  expiry: ExpiryFilter,
-  scan: ScanOp,
-  locks: LockTable | null,
-  inOrder = false,
-  lockHorizon = Infinity,
-): Promise<RowsResult | LockConflict | Overtaken> {
+export async function scanShard(engine: Engine, request: ShardScan): Promise<RowsResult | LockConflict | Overtaken> {
+  const { shard, expiry, scan, locks, inOrder = false, lockHorizon = Infinity } = request;
   const keys = new ShardKeys(shard);
   let { start, end } = keys.scanRange(scan);
   const limit = pageRows(scan);

@@ -42,7 +42,7 @@ t.test('a prefix scan in a hash keyspace takes few steps, even with a small limi
     engine.steps = engine.rows = 0;
     const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
     const request = { ...bounds, limit, prefix: Buffer.from(prefix) };
-    const page = await scanShard(engine, shard, new ExpiryFilter(0, null), request, null);
+    const page = await scanShard(engine, { shard, expiry: new ExpiryFilter(0, null), scan: request, locks: null });
     return page !== 'overtaken' && 'rows' in page ? page.rows.length : -1;
   };
   t.equal(await scan('rare', 1), 1);
@@ -75,7 +75,9 @@ t.test('a multi-step scan waits for a locked key after its last row', async (t) 
   locks.lock(must(second, 'a key'), { id, primaryKey: Buffer.from('a'), revision: 5, write, timeMs: 0 });
   const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
   const request = { ...bounds, limit: 10, prefix: Buffer.from('p/') };
-  assertMatch(t, await scanShard(engine, shard, new ExpiryFilter(0, null), request, locks), { lock: { id } });
+  assertMatch(t, await scanShard(engine, { shard, expiry: new ExpiryFilter(0, null), scan: request, locks }), {
+    lock: { id },
+  });
 });
 
 const refused = { error: 'invalidArgument KEY_TOO_LARGE' };
