@@ -3,7 +3,7 @@ import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
 
 /** Limits of the placement service. The relations between them are asserted when the module loads. */
 
-/** Maximum shards in one addShards or updateShards command. Keeps a log entry near 100 KiB. */
+/** Maximum shards in one command that adds, updates or recovers them. Keeps a log entry near 100 KiB. */
 export const shardsPerCommandMax: number = 512;
 /** Maximum shards that one command removes from a dropped keyspace, which takes about 10 ms. */
 export const shardsPerDropMax: number = 256;
@@ -49,7 +49,7 @@ export const reportedIdMax: number = 2 ** 42;
 /** Maximum labels of one store, not counting `machine`, and maximum bytes of each name and value. */
 export const labelsPerStoreMax = 32;
 /** Maximum leader preferences of a policy after the first. A shard has no more voters to serve them. */
-export const leaderFallbacksMax = 6;
+export const leaderFallbacksMax: number = replicaCountMax - 1;
 /** Maximum entries of a policy's never_lead, which every store is matched against. */
 export const neverLeadRulesMax = 16;
 /** Maximum labels over which a policy spreads, such as region, zone, room and rack. */
@@ -100,15 +100,12 @@ export const requestTimeoutMsDefault = 30_000;
 export const requestTimeoutMsMax = 600_000;
 
 /** The size of the leader's id pool for replicas and operators, and the level at which it is refilled. */
-export const idPoolSize: number = 1_024;
-export const idPoolLowWater: number = 256;
+export const idPoolSize: number = idsPerCallMax;
+export const idPoolLowWater: number = idPoolSize / 4;
 
-/** The default and maximum number of routes in one ListRoutes page. */
-export const routesPerPageDefault: number = 1_024;
-export const routesPerPageMax = 16_384;
-/** The default and maximum number of shards in one ListShards page. */
+/** The default and maximum number of shards in one page of ListShards or ListRoutes. */
 export const shardsPerPageDefault: number = 1_024;
-export const shardsPerPageMax = 16_384;
+export const shardsPerPageMax: number = 16 * shardsPerPageDefault;
 /** Maximum routes in one WatchRoutes frame, which is about 100 KiB. */
 export const routesPerFrameMax = 1_024;
 /** Maximum changed routes queued for a slow watcher. Above this limit, it has to subscribe again. */
@@ -147,14 +144,12 @@ export const shardsPerCreateMax = 128;
  * concurrent elections in time, and all of them restart.
  */
 export const shardsCreatingMax: number = 512;
-/** How long to wait for a shard leader's report before resending the create commands, in milliseconds. */
-export const createResendMs = 2_000;
 /** Balancing pauses while shards are created, and resumes after this many milliseconds without a report. */
 export const balanceResumeMs = 5_000;
 
 /** Drain rate measurement: the sampling interval and the longest and shortest window, in milliseconds. */
 export const drainSampleMs = 2_000;
-export const drainWindowMs = 2 * 60_000;
+export const drainWindowMs: number = 60 * drainSampleMs;
 export const drainMeasureMs = 5 * drainSampleMs;
 /** How many finished operators are kept in the history. */
 export const operatorHistoryMax = 512;
@@ -164,8 +159,8 @@ export const recordedOperatorsMax = 4_096;
 export const recordsPerCommandMax: number = 256;
 /** Maximum operators waiting to be recorded. Above this limit, the oldest history-only record is dropped. */
 export const journalBacklogMax: number = 1_024;
-/** A step's command is resent after this many milliseconds without progress. */
-export const stepResendMs = 2_000;
+/** A command for a store is resent after this many milliseconds without progress. */
+export const commandResendMs = 2_000;
 /** The timeout of a step that only changes the configuration, in milliseconds. */
 export const stepTimeoutMsShort = 60_000;
 /** A merge is rolled back if it has not completed this many milliseconds after its step began. */
@@ -325,7 +320,7 @@ export const scrubRequestsMax = 256;
 /** Maximum inconsistent shards recorded in the log. More than this indicates a different problem. */
 export const inconsistenciesMax = 1_024;
 /** Maximum scrub results in one command. Each lists the shard's replicas, so this is about 100 KiB. */
-export const scrubResultsPerCommandMax: number = 128;
+export const scrubResultsPerCommandMax: number = inconsistenciesMax / 8;
 /** How long a consistency check tries to find a leader that accepts its command, in milliseconds. */
 export const scrubStartMs = 10_000;
 /** How long a consistency check waits for the last replica beyond the expected read time, in milliseconds. */
@@ -337,11 +332,8 @@ export const scrubBytesPerSecondDefault = 32 * 1024 * 1024;
 
 /** Maximum concurrent queries for the surviving replicas during unsafe recovery. */
 export const surveysMax = 4;
-/** Maximum recoveries in one command. Keeps a log entry near 100 KiB. */
-export const recoveriesPerCommandMax = 512;
-/** Maximum recovery commands that one tick sends, and the resend interval in milliseconds. */
+/** Maximum recovery commands that one tick sends. */
 export const recoveriesPerTickMax = 64;
-export const recoveryResendMs = 2_000;
 
 /**
  * What a placement recovery or an accepted restore adds to each counter. The lost members cannot have
@@ -362,8 +354,8 @@ export const recoveryCounterIncrements = Object.freeze({
 export const sessionClockOriginMs = 1_672_531_200_000;
 /** The milliseconds per id of each kind of session. The ids last until the years 2162 and 2057. */
 export const sessionClockStepMs = Object.freeze({ plain: 1, reserved: 250 });
-/** The leader sends the counters to the stores whenever one has advanced by this much. */
-export const catalogCounterStep: number = 2 ** 16;
+/** The leader sends the counters to the stores when one has advanced this far. A recovery skips far more. */
+export const catalogCounterStep: number = recoveryCounterIncrements.sessions / 256;
 /** Maximum concurrent calls of a placement recovery to stores, and the timeout of each in milliseconds. */
 export const recoveryCallsMax = 16;
 export const recoveryCallTimeoutMs = 15_000;
@@ -387,6 +379,8 @@ export const foreignStoreRetentionMs = 60_000;
 
 /** Maximum placement members: five, plus one during a replacement. */
 export const membersMax = 6;
+/** The timeout of a call or a connection from one member to another, in milliseconds. */
+export const memberCallTimeoutMs = 2_000;
 /** Maximum stores named in an error message. The error's detail lists all of them. */
 export const storesNamedMax = 16;
 /** Maximum entries by which a learner or a leader's successor may lag. It catches up during the change. */
@@ -405,22 +399,15 @@ export const memberNoticeMs = 2_000;
  */
 export const formerMemberNoticeMs = 20_000;
 export const formerMemberRetentionMs = 7 * 24 * 3_600_000;
-/**
- * The timeout of each call that announces a new data directory to a member, and the pause between rounds, in
- * milliseconds.
- */
-export const introductionMs = 2_000;
+/** The pause between the rounds that announce a new data directory to the members, in milliseconds. */
 export const introductionPauseMs = 200;
 /**
  * How long a new member listens for the stores of an existing cluster before it forms a group that lacks a
  * member, in milliseconds. A store tries the next member every 2 seconds, and two of five may be down.
  */
 export const storeListeningMs = 8_000;
-/** How long `member add` waits for a connection to the member that has the address, in milliseconds. */
-export const memberConnectionWaitMs = 2_000;
 
-/** Joining a cluster: the timeout per member, the number of rounds, and the pause between rounds. */
-export const joinAttemptMs = 2_000;
+/** Joining a cluster: the number of rounds over the members, and the pause between rounds. */
 export const joinAttemptsMax = 5;
 export const joinPauseMs = 1_000;
 
@@ -494,24 +481,16 @@ export const splitKeysBytesMax = 16 * 1024 * 1024;
 export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
-assert(
-  catalogCounterStep * 100 < recoveryCounterIncrements.sessions,
-  'a recovery skips the ids that were not announced',
-);
 assert(diskBalanceRatioMax < diskEvacuationRatio, 'balancing does not fill a store until it must be evacuated');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
-assert(scrubResultsPerCommandMax <= inconsistenciesMax, 'the scrub results fit in a few commands');
-assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate is computed from several samples');
 assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');
 assert(shardsPerCommandMax <= hashShardsMax, 'a keyspace is made of several commands');
 assert(healthyAfterMs > slowAfterMs, 'a slow store takes longer to recover than to be marked as slow');
-assert(idPoolLowWater < idPoolSize && idPoolSize <= idsPerCallMax, 'the id pool is filled by one call');
-assert(routesPerPageDefault <= routesPerPageMax && shardsPerPageDefault <= shardsPerPageMax, 'pages fit');
 assert(accessWaitMs < placementCallTimeoutMs, 'the response arrives before the timeout');
 assert(metadataPageDefault <= metadataPageMax && metadataEntriesMax > metadataPageMax, 'pages of metadata fit');
 assert(metadataValueBytesMax <= metadataPageBytesMax && metadataPageBytesMax <= metadataBytesMax, 'values fit');
 assert(
-  stepResendMs * 4 <= Math.min(stepTimeoutMsShort, stepTimeoutMsTransfer),
+  commandResendMs * 4 <= Math.min(stepTimeoutMsShort, stepTimeoutMsTransfer),
   'a step is sent several times before it times out',
 );
 
@@ -553,8 +532,6 @@ export const keyBandsMax = 1_024;
 /** Maximum rows of the key map and of any list in a dashboard response. A row is about 100 bytes. */
 export const keyRowsShownMax = 96;
 export const rowsShownMax = 100;
-/** How many of the hottest shards the key map lists. */
-export const hottestShownMax = 10;
 /** How many hot keys and hot shards the page of hot keys lists. */
 export const hotKeysShownMax = 15;
 /** Maximum children of a tuple on one page of the data browser, and maximum scans to find them. */
@@ -582,11 +559,6 @@ export const dashboardTimeoutMs = 10_000;
  * latest.
  */
 export const versionCheckMs = 500;
-/**
- * How long the leader waits for another member to report the cluster versions that it supports, in
- * milliseconds.
- */
-export const versionQueryTimeoutMs = 2_000;
 /** How long the first store of a new cluster waits for the version to rise, in milliseconds. */
 export const firstVersionWaitMs = 1_000;
 /** How long one RepairTime call waits for the stores, in milliseconds. They continue afterwards. */

@@ -47,10 +47,10 @@ import {
   embeddedLogSegmentBytes,
   engineCacheBytes,
   engineWriteBufferBytes,
-  introductionMs,
   introductionPauseMs,
   logSegmentBytes,
   storeListeningMs,
+  memberCallTimeoutMs,
 } from './limits.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
@@ -270,7 +270,7 @@ export class PlacementServer {
     const { memberId, members, transportId, directories, lineage } = member.options;
     const others = otherMemberIds(members, memberId);
     const send: Introduction['sendIntroduction'] = (id, request) =>
-      this.#connections.unary(id, MembersService.meet, request, introductionMs);
+      this.#connections.unary(id, MembersService.meet, request, memberCallTimeoutMs);
     const { lastIndex } = member.groupStatus();
     const unknownMembers = new Set<number>();
     const onUnknownMember = (id: number): void => {

@@ -8,6 +8,7 @@ import {
   scanBytesMax,
   valueBytesMax,
   recentRetryMsMax,
+  serverCloseMsMax,
 } from '../src/base/limits.js';
 import { getManyKeysMax, openLoadersMax, openViewsMax, engineValueBytesMax } from '../src/storage/limits.js';
 import { tokenBytes } from '../src/model/encoded_key.js';
@@ -122,7 +123,7 @@ export const streamBytesMax = 2 * frameBytesMax;
 /** Bytes charged for a result in addition to its body, because even an empty result uses memory. */
 export const resultOverheadBytes = 128;
 /** Response bytes queued for a slow reader. Above this, the store stops reading from its stream. */
-export const streamReplyBytesMax = 16 * 1024 * 1024;
+export const streamReplyBytesMax: number = 4 * scanBytesMax;
 /** A write response with more results or keys than this waits until its client has capacity for it. */
 export const immediateResultsMax = 64;
 /** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
@@ -150,9 +151,9 @@ export const writeWindowOpsMin: number = 256;
 /** How much the write window grows per interval while latency is within the target. */
 export const writeWindowGrowthOps = 64;
 /** The longest retry delay that is suggested to a rejected client, in milliseconds. */
-export const busyRetryAfterMsMax = 1_000;
+export const busyRetryAfterMsMax: number = 2 * writeDelayTargetMs;
 /** The shortest retry delay, in milliseconds. It is about the time needed to drain a full queue. */
-export const busyRetryAfterMs: number = 50;
+export const busyRetryAfterMs: number = writeDelayTargetMs / 10;
 /** Open watches per store, about a kilobyte each. Further watches are rejected. */
 export const watchesMax = 100_000;
 /** Bytes of pending changes per watch. Above this, they are dropped and the client rereads the range. */
@@ -214,8 +215,6 @@ export const catalogPageRowsMax = 4_096;
 export const catalogPageBytesMax = 1024 * 1024;
 /** Maximum replicas in one page for a placement recovery. With the longest keys, that is about 8 MiB. */
 export const replicasPerPageMax = 1_024;
-/** How often a store logs that its placement address belongs to another cluster, in milliseconds. */
-export const foreignPlacementLogMs = 60_000;
 
 /** The backoff between rounds of attempts over the placement members, in milliseconds. */
 export const placementDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
@@ -258,7 +257,7 @@ export const progressShardsMax = 1_024;
 export const catchUpCheckMs = 100;
 /** How many such shards are checked at a time. */
 export const catchingUpShardsMax: number = 256;
-/** Shard reports of one frame to the placement service. */
+/** Shard reports, or replicas of a survey, in one frame to the placement service. */
 export const sessionFrameShardsMax = 512;
 /** How long a destroyed replica is reported after a leader's last message to it, in milliseconds. */
 export const destroyedTooEarlyMs = 5_000;
@@ -279,8 +278,6 @@ export const reclaimSpaceMs = 5_000;
 export const leaveTimeoutMs = 2_000;
 /** The polling interval for conditions that have no notification, in milliseconds. */
 export const pollMs = 20;
-/** Replicas per part of a replica survey. It keeps a frame near 100 KiB. */
-export const surveyPartMax = 512;
 /** How long a replica may take to apply its log during unsafe recovery, in milliseconds. */
 export const forceApplyMs = 10_000;
 /** Bytes of the log suffix that unsafe recovery examines at a time. */
@@ -348,10 +345,6 @@ assert(writeBytesMax * 1.5 <= frameBytesMax, 'the largest write fits a frame bet
 assert(streamBytesMax >= commandBytesMax, 'the largest command fits the bounds of a stream');
 assert(writeWindowOpsMin < storeOpsMax, 'the write window can grow above its minimum');
 assert(
-  busyRetryAfterMs <= writeDelayTargetMs && writeDelayTargetMs <= busyRetryAfterMsMax,
-  'the retry delay covers the target latency',
-);
-assert(
   checksumsInFlightMax + copiesMax <= openViewsMax / 2,
   'checksums and copies leave half of the views to snapshots',
 );
@@ -360,7 +353,6 @@ assert(valueBytesMax + keyBytesMax < replyBytesMax + frameBytesMax, 'one result 
 assert(snapshotsLoadingMax <= openLoadersMax, 'each loading snapshot has a loader');
 assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'several snapshot chunks can be in flight');
 assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
-assert(scanBytesMax < streamReplyBytesMax, 'one scan page does not stop a stream by itself');
 assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');
 
 /** The size estimates per interval for the shards of keyspaces with a quota, at about a millisecond each. */
@@ -380,10 +372,10 @@ export const coresPerProcess = 2;
 export const cacheShareBytesMin: number = 4 * 1024 * 1024;
 /** The backoff before a supervised store is restarted. It starts over once a store has run for `maxMs`. */
 export const restartDelays = Object.freeze({ firstMs: 1_000, maxMs: 30_000 });
-/** A supervised store is killed if it has not stopped by then. The supervisor itself exits after 15 s. */
-export const childStopMsMax = 14_000;
-/** How long a supervisor waits for the stores of a killed predecessor, which stop within 15 s. */
-export const orphanWaitMsMax = 20_000;
+/** A supervised store is killed if it has not stopped by then, before the supervisor itself exits. */
+export const childStopMsMax: number = serverCloseMsMax - 1_000;
+/** How long a supervisor waits for the stores of a killed predecessor to stop. */
+export const orphanWaitMsMax: number = serverCloseMsMax + 5_000;
 
 /**
  * How far a write of each priority (kv/write_priority.ts) may run ahead of a rate limit. It is still counted,

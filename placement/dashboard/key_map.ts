@@ -1,7 +1,7 @@
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/model/dashboard_responses.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
-import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from '../limits.js';
+import { keyBytesShownMax, keyRowsShownMax, rowsShownMax, hottestListedDefault } from '../limits.js';
 import type { ClusterMonitor } from '../leader/cluster_monitor.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -102,10 +102,10 @@ const noKey = Buffer.alloc(0);
 
 /** Inserts an item into a bounded list that is sorted in descending order. */
 function keepLargest<T extends { readonly value: number }>(list: T[], item: T): void {
-  if (list.length === hottestShownMax && item.value <= (list.at(-1)?.value ?? 0)) return;
+  if (list.length === hottestListedDefault && item.value <= (list.at(-1)?.value ?? 0)) return;
   const at = list.findIndex(({ value }) => value < item.value);
   list.splice(at === -1 ? list.length : at, 0, item);
-  if (list.length > hottestShownMax) list.pop();
+  if (list.length > hottestListedDefault) list.pop();
 }
 
 export function toKeyText(key: Buffer, bytesMax = keyBytesShownMax): KeyText {

@@ -5,7 +5,7 @@ import { MemberDirectoryError } from './member_directory.js';
 import { responseOrNull, callOnce } from '../members/member_connections.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
-import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';
+import { joinAttemptsMax, joinPauseMs, memberCallTimeoutMs } from '../limits.js';
 import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 
 /** What a joining member learns about its cluster. */
@@ -39,7 +39,7 @@ export async function findCluster(
 async function queryAll(dial: Dial, addresses: readonly string[], ownAddress: string): Promise<ClusterToJoin | null> {
   let known: ClusterToJoin | null = null;
   for (const address of addresses) {
-    const info = await callOnce(dial(address), PlacementService.getClusterInfo, {}, joinAttemptMs);
+    const info = await callOnce(dial(address), PlacementService.getClusterInfo, {}, memberCallTimeoutMs);
     const list = info?.memberList;
     if (info === null || list === undefined || info.clusterId === 0) continue;
     const version = info.clusterVersion ?? (await probe(dial, address));
@@ -58,5 +58,5 @@ async function queryAll(dial: Dial, addresses: readonly string[], ownAddress: st
 /** Returns null if the member does not respond. */
 function probe(dial: Dial, address: string): Promise<ClusterVersion | null> {
   const channel = dial(address);
-  return responseOrNull(probeUnreportedVersion(channel, joinAttemptMs)).finally(() => channel.close());
+  return responseOrNull(probeUnreportedVersion(channel, memberCallTimeoutMs)).finally(() => channel.close());
 }

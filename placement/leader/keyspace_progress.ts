@@ -1,6 +1,6 @@
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { balanceResumeMs, createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../limits.js';
+import { balanceResumeMs, shardsCreatingMax, shardsPerCreateMax, commandResendMs } from '../limits.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 
 interface Creation {
@@ -94,7 +94,7 @@ export class KeyspaceProgress {
   tick(): void {
     const { view } = this.#options;
     for (const [keyspaceId, creation] of this.#creations) {
-      if (view.nowMs - creation.progressAtMs < createResendMs) continue;
+      if (view.nowMs - creation.progressAtMs < commandResendMs) continue;
       creation.progressAtMs = view.nowMs;
       this.#announce(this.#findRecords(creation.waiting), null);
       this.#completeIfDone(keyspaceId);

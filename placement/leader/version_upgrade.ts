@@ -9,7 +9,7 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
-import { versionCheckMs, versionQueryTimeoutMs } from '../limits.js';
+import { versionCheckMs, memberCallTimeoutMs } from '../limits.js';
 import { responseOrNull, type MemberConnections } from '../members/member_connections.js';
 import type { PlacementCommand } from '../state/commands.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -118,9 +118,7 @@ export class VersionUpgrade {
   async #queryMember(id: number): Promise<VersionRange | null> {
     const { connections, memberId } = this.#options;
     if (id === memberId) return supportedVersions;
-    const info = await responseOrNull(
-      connections.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs),
-    );
+    const info = await responseOrNull(connections.unary(id, PlacementService.getClusterInfo, {}, memberCallTimeoutMs));
     if (info === null || info.error !== undefined || info.memberId !== id) return null;
     return info.supportedVersions ?? version1Only;
   }

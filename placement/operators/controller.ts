@@ -2,7 +2,7 @@ import { assert, must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { rollbackTimeoutMs, stepResendMs } from '../limits.js';
+import { rollbackTimeoutMs, commandResendMs } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
@@ -245,7 +245,7 @@ export class OperatorController {
     const leader = view.findLiveLeader(operator.plan.shardId);
     if (leader === undefined) return;
     const sameLeader = operator.sentToStoreId === leader.leaderStoreId;
-    if (sameLeader && view.nowMs - operator.sentAtMs < stepResendMs) return;
+    if (sameLeader && view.nowMs - operator.sentAtMs < commandResendMs) return;
     if (operator.state === 'created') {
       transition(operator, 'running', operator.reason, view.nowMs);
       this.#options.progressed?.(operator);

@@ -1,6 +1,6 @@
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
-import { recoveriesPerTickMax, recoveryResendMs } from '../limits.js';
+import { recoveriesPerTickMax, commandResendMs } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { RecoveryRecord } from '../state/state_records.js';
 
@@ -45,7 +45,7 @@ export class RecoveryDriver {
       }
       const { shardId, replicaId, storeId, epoch, term } = next.value;
       const before = this.#sent.get(shardId);
-      if (before !== undefined && nowMs() - before.atMs < recoveryResendMs) continue;
+      if (before !== undefined && nowMs() - before.atMs < commandResendMs) continue;
       const commandId = newId();
       this.#sent.set(shardId, { commandId, atMs: nowMs(), lastError: before?.lastError ?? '' });
       const value = { shardId, replicaId, epoch: { ...epoch }, term };

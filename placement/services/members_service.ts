@@ -9,7 +9,7 @@ import {
 } from '../../src/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { handleIntroduction } from '../group/member_directories.js';
-import { addressBytesMax, memberConnectionWaitMs } from '../limits.js';
+import { addressBytesMax, memberCallTimeoutMs } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -93,7 +93,7 @@ async function checkNotLost(ctx: LeaderContext, address: string): Promise<void> 
     member.groupStatus().confState.voters.includes(memberId) ||
     directories.firstDirectories.some((first) => first.memberId === memberId);
   if (!hasRun) return;
-  await ctx.until(() => transport.isConnected(memberId), Math.min(memberConnectionWaitMs, ctx.remainingMs() / 2));
+  await ctx.until(() => transport.isConnected(memberId), Math.min(memberCallTimeoutMs, ctx.remainingMs() / 2));
   if (transport.isConnected(memberId)) return;
   if (member.leading !== ctx.work) throw timeoutError(ctx);
   rejectPrecondition(

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { shardsPerCommandMax } from '../limits.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import type {
   RecoverServer,
@@ -6,7 +7,6 @@ import type {
   ShardRecoveryStatus,
 } from '../../src/gen/skerry/v1/recover.js';
 import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
-import { recoveriesPerCommandMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { planRecovery, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
@@ -127,8 +127,8 @@ async function applyPlan(
   // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: [...new Set(deadStoreIds)] });
   const records = plan.recoveries.map((r) => r.record);
-  for (let at = 0; at < records.length; at += recoveriesPerCommandMax) {
-    const shards = records.slice(at, at + recoveriesPerCommandMax);
+  for (let at = 0; at < records.length; at += shardsPerCommandMax) {
+    const shards = records.slice(at, at + shardsPerCommandMax);
     await member.proposer.propose({ kind: 'recoverShards', shards });
   }
 }

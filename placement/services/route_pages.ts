@@ -1,6 +1,6 @@
 import type { ShardRoute, Store } from '../../src/gen/skerry/v1/meta.js';
 import type { ListRoutesRequest } from '../../src/gen/skerry/v1/placement.js';
-import { routesPerPageDefault, routesPerPageMax } from '../limits.js';
+import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { ShardTable } from '../state/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
@@ -14,8 +14,8 @@ export function listRoutes(
   leaders: LeaderTable,
   request: ListRoutesRequest,
 ): { routes: ShardRoute[]; stores: Store[]; more: boolean } {
-  if (request.keys.length > routesPerPageMax) rejectArgument('keys', 'COUNT_OUT_OF_RANGE');
-  let limit = request.limit === 0 ? routesPerPageDefault : Math.min(request.limit, routesPerPageMax);
+  if (request.keys.length > shardsPerPageMax) rejectArgument('keys', 'COUNT_OUT_OF_RANGE');
+  let limit = request.limit === 0 ? shardsPerPageDefault : Math.min(request.limit, shardsPerPageMax);
   if (request.partialLimit > 0 && state.shards.countShards(request.keyspaceId) > limit)
     limit = Math.min(limit, request.partialLimit);
   const routes: ShardRoute[] = [];

@@ -89,3 +89,7 @@ export const recentRetryMsMax = 3 * 60_000;
 
 /** The longest CPU profile that a server records. */
 export const profileMsMax = 60_000;
+/** The interval at which a server repeats a lasting problem in its log, in milliseconds. */
+export const repeatedLogMs = 60_000;
+/** A server is abandoned if its graceful shutdown takes this many milliseconds, as with a hung disk. */
+export const serverCloseMsMax = 15_000;

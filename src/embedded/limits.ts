@@ -19,8 +19,6 @@ export const openTimeoutMsDefault = 60_000;
  * dies releases its locks one after another. After this time, the holder must be a server of a cluster.
  */
 export const serverLockWaitMs = 3_000;
-/** close() abandons servers that have not stopped after this time, for example because the disk hangs. */
-export const closeMsMax = 15_000;
 /** A stopping server gives its last responses this long to reach their callers. */
 export const socketCloseGraceMs = 200;
 /** The longest socket path on macOS, which has no shorter name for an open directory. */

@@ -1,8 +1,8 @@
 import { Worker } from 'node:worker_threads';
+import { serverCloseMsMax } from '../base/limits.js';
 import type { DirectoryLock } from '../base/locks/directory_lock.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { DatabaseUnusableError, type UnusableReason } from './layout.js';
-import { closeMsMax } from './limits.js';
 import { isShortage } from './shortage.js';
 import { toThreadEnvironment } from './thread_environment.js';
 
@@ -98,7 +98,7 @@ export class Owner {
     this.#isStopping = true;
     if (isGraceful) this.#worker.postMessage('stop');
     else void this.#worker.terminate();
-    if ((await within(runtime, closeMsMax, this.exited)) !== null) return;
+    if ((await within(runtime, serverCloseMsMax, this.exited)) !== null) return;
     this.#worker.unref();
     void this.#worker.terminate();
   }

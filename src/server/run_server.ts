@@ -1,6 +1,7 @@
 import { Command } from 'commander';
 import { type Logger as PinoLogger, pino } from 'pino';
 import type { z } from 'zod';
+import { serverCloseMsMax } from '../base/limits.js';
 import { AssertionError } from '../base/assert.js';
 import { ConfigError, resolveConfig } from '../base/config/config_schema.js';
 import { exitCodes } from '../base/config/exit_codes.js';
@@ -15,9 +16,7 @@ import { packageVersion } from '../base/package_root.js';
 import { exitAfterError, killProcess } from './forced_exit.js';
 import { writeReadyFile } from './ready_file.js';
 
-/** The process exits after this time even if graceful shutdown has not finished. */
-const closeMsMax = 15_000;
-/** The same limit if the disk is known to be stalled. It leaves time to transfer leaderships. */
+/** The limit on a shutdown if the disk is known to be stalled. It leaves time to transfer leaderships. */
 const stalledCloseMsMax = 3_000;
 
 /** Logs use level names and ISO 8601 timestamps, which both people and log collectors can read. */
@@ -158,7 +157,7 @@ function closeAndExit(server: Server, reason: string, logger: Logger): void {
   if (closing) killProcess('a second request to stop arrived', logger);
   closing = true;
   logger.info({ why: reason }, 'closing');
-  setTimeout(() => killProcess('graceful shutdown did not finish in time', logger), closeMsMax).unref();
+  setTimeout(() => killProcess('graceful shutdown did not finish in time', logger), serverCloseMsMax).unref();
   const killIfStalled = (): void => {
     if (server.isDiskStalled?.() === true) killProcess('the disk is stalled', logger);
   };

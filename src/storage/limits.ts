@@ -21,15 +21,13 @@ export const messagesInFlightMax = 2;
 /** The target size of one message to the storage thread. It bounds the wait for a reply. */
 export const messageBytesMax = 8 * 1024 * 1024;
 /** The maximum bytes of pending writes. Above it, the engine fails permanently with `stalled`. */
-export const writeBacklogBytesMax = 1024 * 1024 * 1024;
+export const writeBacklogBytesMax: number = 16 * frameBytesMax;
 /** The maximum number of pending reads. Further reads fail with `busy`, and the caller sheds load. */
 export const readBacklogMax = 100_000;
 /** The size of the reusable buffers (slabs) into which batches are packed. */
 export const rowSlabBytes = 256 * 1024;
 /** The slab size of the memory engine. It is small so that tests exercise slab reuse. */
 export const memorySlabBytes = 16 * 1024;
-/** The maximum number of free slabs kept for reuse, enough for two held batches of maximum size. */
-export const freeSlabsMax = 160;
 /** Adjacent write() calls are merged into one RocksDB batch, and one WAL record, of up to this size. */
 export const mergedBatchBytesMax = 4 * 1024 * 1024;
 /**
@@ -201,11 +199,11 @@ export const heldOperationsMin = 1_024;
 export const heldOperationsMax = 65_536;
 /** The size in bytes at which a held batch is written. */
 export const heldBytesMax = 20 * 1024 * 1024;
+/** The maximum number of free slabs kept for reuse, enough for two held batches of maximum size. */
+export const freeSlabsMax: number = (2 * heldBytesMax) / rowSlabBytes;
 
 /** The minimum size of the value cache: a hash table and a few slabs. */
 export const cacheBytesMin = 32 * 1024;
-/** Default memory of the value cache: about two hundred thousand values of 256 bytes. */
-export const cacheBytesDefault = 64 * 1024 * 1024;
 /** The cache's hash table has one slot per this many bytes. With smaller rows, the table fills first. */
 export const cacheBytesPerSlot = 64;
 /** Cached values are evicted in units of this size: about a thousand rows, well under a millisecond. */
@@ -233,7 +231,4 @@ export const rebuildProbeBytesMax = 16;
 assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits an engine key');
 assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
 assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
-assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
 assert(readerScanShare < 1, 'scans leave reader threads for gets');
-assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
-assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');

@@ -1,6 +1,6 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { backoffMs } from '../../src/base/backoff.js';
-import { placementCallTimeoutMs } from '../../src/base/limits.js';
+import { placementCallTimeoutMs, repeatedLogMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
@@ -19,7 +19,7 @@ import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/net/
 import { MemberRotation } from '../../src/net/rpc/member_rotation.js';
 import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
 import { encodeMeasurements } from '../../src/net/wire/measurements.js';
-import { foreignPlacementLogMs, leaderQueryMs, placementDelays } from '../limits.js';
+import { leaderQueryMs, placementDelays } from '../limits.js';
 
 /** All measurements of a store travel in this stream. */
 const storeSession = {
@@ -104,7 +104,7 @@ export class PlacementCalls extends MemberRotation {
     const isNew = detail?.$case === 'failedPrecondition' && detail.value.reason === 'NOT_BOOTSTRAPPED';
     if (detail?.$case !== 'clusterMismatch' && !isNew) return false;
     const nowMs = this.#runtime.nowMs();
-    if (nowMs - (this.#foreignLoggedAtMs.get(address) ?? -Infinity) < foreignPlacementLogMs) return true;
+    if (nowMs - (this.#foreignLoggedAtMs.get(address) ?? -Infinity) < repeatedLogMs) return true;
     this.#foreignLoggedAtMs.set(address, nowMs);
     logger.error(
       { address, problem: message },

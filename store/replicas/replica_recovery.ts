@@ -13,7 +13,7 @@ import { EntryType } from '../../src/raft/message.js';
 import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
 import { startTimeline } from '../shard/apply_timeline.js';
 import { getEpoch } from '../shard/descriptor.js';
-import { forceApplyMs, pollMs, suffixBytesMax, surveyPartMax } from '../limits.js';
+import { forceApplyMs, pollMs, suffixBytesMax, sessionFrameShardsMax } from '../limits.js';
 import { encodeReplicaRecord, encodeSessionRecord } from '../shard/replica_records.js';
 import type { Replicas } from './replicas.js';
 import { ShardState } from '../shard/shard_state.js';
@@ -92,9 +92,9 @@ export class ReplicaRecovery {
     }
     for (const machine of replicas.quarantined()) found.push(this.#describeReplica(machine, true));
     const parts: ReplicaSurvey[] = [];
-    for (let at = 0; at === 0 || at < found.length; at += surveyPartMax) {
-      const part = found.slice(at, at + surveyPartMax);
-      parts.push({ surveyId, replicas: part, last: at + surveyPartMax >= found.length });
+    for (let at = 0; at === 0 || at < found.length; at += sessionFrameShardsMax) {
+      const part = found.slice(at, at + sessionFrameShardsMax);
+      parts.push({ surveyId, replicas: part, last: at + sessionFrameShardsMax >= found.length });
     }
     return parts;
   }

@@ -2,7 +2,7 @@ import t from 'tap';
 import { ClusterView } from '../../placement/view/cluster_view.js';
 import { KeyspaceProgress } from '../../placement/leader/keyspace_progress.js';
 import { LeaderTable } from '../../placement/view/leader_table.js';
-import { createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../../placement/limits.js';
+import { shardsCreatingMax, shardsPerCreateMax, commandResendMs } from '../../placement/limits.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assert } from '../../src/base/assert.js';
 import { hashSplitKeys } from '../../src/model/encoded_key.js';
@@ -119,7 +119,7 @@ t.test('without progress, resends only the commands for shards that were already
   const creation = new Creation(shardsCreatingMax * 2);
   const named = creation.takeNamed();
   creation.leads(named[0] ?? 0);
-  creation.view.setTime(createResendMs);
+  creation.view.setTime(commandResendMs);
   creation.progress.tick();
   t.strictSame(creation.takeNamed(), named.slice(1));
   t.end();

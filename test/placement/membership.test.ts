@@ -7,9 +7,9 @@ import type { PlacementMachine } from '../../src/testing/machines/placement_mach
 import {
   formerMemberRetentionMs,
   formerMemberNoticeMs,
-  joinAttemptMs,
   joinAttemptsMax,
   joinPauseMs,
+  memberCallTimeoutMs,
 } from '../../placement/limits.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
@@ -155,7 +155,7 @@ for (const outcome of ['votes', 'is removed'] as const) {
     if (outcome === 'is removed') await clock.resolve(admin.removeMember(memberId, true));
     machine.joinAddresses = () => ['nobody:1'];
     machine.boot();
-    await clock.advance(joinAttemptsMax * (joinAttemptMs + joinPauseMs) + 2 * formerMemberNoticeMs);
+    await clock.advance(joinAttemptsMax * (memberCallTimeoutMs + joinPauseMs) + 2 * formerMemberNoticeMs);
     t.equal(machine.wasRemoved, outcome === 'is removed');
     t.equal(group.memberOf(group.leader).groupStatus().confState.voters.includes(memberId), outcome === 'votes');
   });

@@ -40,8 +40,8 @@ export const logBytesMaxDefault = 1024 * MiB;
  * collection. The default is twice what the host lets its groups retain.
  */
 export const logBytesHardMaxDefault = 8 * 1024 * MiB;
-/** Segments that new entries may not use: two spares, one preallocated, and three for freeing space. */
-export const reserveSegments = 6;
+/** Segments that new entries may not use: the spares, one preallocated, and three for freeing space. */
+export const reserveSegments: number = spareSegmentsMax + 4;
 /** Above this fraction of the space for entries, the log's owner must apply backpressure and compact. */
 export const pressureShare: number = 0.75;
 /** Above this fraction, no entries should be proposed or accepted. The rest is for entries in flight. */
@@ -77,14 +77,8 @@ export const runAliveMs = 3 * logAdvanceMs;
 export const witnessSaveMs = 3_000;
 /** The servers whose lineages a witness keeps. It exceeds the number of stores in a cluster. */
 export const witnessedHostsMax = 1_024;
-/** The interval at which a server that a copy has displaced repeats its error in the log. */
-export const displacedLogMs = 60_000;
 
 assert(commandBytesMax * 2 <= segmentBytesDefault, 'the largest command fits a segment twice');
-assert(
-  spareSegmentsMax + 4 <= reserveSegments,
-  'the reserve holds the spare segments, the preallocated one, and three more',
-);
 assert(logBytesMaxDefault < logBytesHardMaxDefault * pressureShare, 'garbage is collected before writes are rejected');
 assert(pressureShare < nearlyFullShare, 'compaction is forced before entries are rejected');
 assert(arenaBytesMax * 4 <= cacheBytesMaxDefault, 'the cache can evict in small steps');

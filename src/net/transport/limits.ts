@@ -14,11 +14,11 @@ import { frameItemsMax } from '../wire/limits.js';
  * The bytes queued for one host, enough for several frames. Excess messages are dropped, and Raft resends
  * them.
  */
-export const outboxBytesMax = 64 * 1024 * 1024;
+export const outboxBytesMax: number = frameBytesMax;
 /** The messages queued for one host. It allows one or two for every shard of a large store. */
 export const outboxMessagesMax = 131_072;
 /** The size at which a new envelope is started. It leaves space for framing below frameBytesMax. */
-export const envelopeBytesMax = 32 * 1024 * 1024;
+export const envelopeBytesMax: number = frameBytesMax / 2;
 /** The bytes written but not yet accepted by the kernel. Above this limit, messages wait in the outbox. */
 export const streamBytesInFlightMax = 1024 * 1024;
 /** The hosts that may be connected concurrently. It exceeds the number of stores in a cluster. */
@@ -67,7 +67,7 @@ export const serverSilentIntervalsMax = 4;
 /** A client may be silent for one more interval for each such amount that is on its way to it: 0.5 Mbit/s. */
 export const slowLinkBytesPerInterval: number = 64 * 1024;
 /** That extension covers a window of flowControlWindowBytes, after which a client must grant more. */
-export const transferIntervalsMax = 64;
+export const transferIntervalsMax: number = flowControlWindowBytes / slowLinkBytesPerInterval;
 /**
  * The time in which a client that keeps sending must acknowledge a ping. It is long, because grpc-js also
  * counts the server's own stalls, and the time that the ping and its acknowledgement wait behind data.
@@ -95,11 +95,11 @@ export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
 /**
  * The backoff after a rejected hello. A wrong cluster id or version is unlikely to be fixed within seconds.
  */
-export const rejectedRetryMs = 5_000;
+export const rejectedRetryMs: number = 10 * reconnectDelays.maxMs;
 /** The time allowed from the start of a connection until the peer's hello arrives. */
 export const handshakeTimeoutMs = 2_000;
 /** How long a connection may be queued for its TLS handshake during a burst of connections. */
-export const handshakeWaitMsMax = 1_000;
+export const handshakeWaitMsMax: number = handshakeTimeoutMs / 2;
 /** The interval at which a server checks for newly revoked keys. */
 export const revocationCheckMs = 1_000;
 /** The connections whose protocol is not yet known. Above this limit, the oldest one is closed. */
@@ -151,7 +151,7 @@ export const storeKeepalive: KeepaliveSettings = { ...clientKeepalive, silentInt
  * The memory for incomplete frames or messages across all connections, unless the server has its own account.
  * It holds at least two of the largest.
  */
-export const unfinishedBytesDefault: number = 256 * 1024 * 1024;
+export const unfinishedBytesDefault: number = 4 * frameBytesMax;
 /** The connections to the metrics port, which only a few scrapers use. */
 export const metricsConnectionsMax = 256;
 /** The timeout for a TLS handshake, the request headers or a complete request on an HTTP port. */
@@ -204,15 +204,10 @@ export const failureTextMax = 500;
 export const serverCloseGraceMs = 1_000;
 
 assert(commandBytesMax + valueBytesMax <= envelopeBytesMax, 'an envelope fits the largest command plus one value');
-assert(envelopeBytesMax * 2 <= frameBytesMax, 'an envelope of the largest size, one message over, fits a frame');
-assert(envelopeBytesMax <= outboxBytesMax, 'the outbox holds at least one envelope');
 assert(valueBytesMax + keyBytesMax < snapshotChunkBytesMax, 'the largest row fits a chunk');
 assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
 assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'a partial snapshot outlasts the sender wait');
 assert(2 * hostKeepalive.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
-assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
-assert(frameBytesMax * 2 <= unfinishedBytesDefault, 'the largest frame fits beside a second one');
 assert(grpcRequestBytesMax * 2 <= unfinishedBytesDefault, 'the largest request fits beside a second one');
-assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { failedPrecondition } from '../../../src/model/wire_errors.js';
-import { mergeTimeoutMs, stepResendMs, stepTimeoutMsShort, rollbackTimeoutMs } from '../../../placement/limits.js';
+import { mergeTimeoutMs, commandResendMs, stepTimeoutMsShort, rollbackTimeoutMs } from '../../../placement/limits.js';
 import type { Operator, OperatorPlan } from '../../../placement/operators/operator.js';
 import { outlivesLeader } from '../../../placement/operators/operator_journal.js';
 import { fromRecord, toRecord } from '../../../placement/operators/operator_record.js';
@@ -66,7 +66,7 @@ t.test('a merge that may have started is canceled once it is rolled back, and lo
   t.strictSame(sentKinds, ['mergeShard', 'cancelMerge'], 'although no report shows that it has started');
   report(2, true);
   controller.commandResult(operator.commandId, failedPrecondition('OF_ANY_KIND'));
-  pass(stepResendMs);
+  pass(commandResendMs);
   t.strictSame(
     sentKinds,
     ['mergeShard', 'cancelMerge', 'cancelMerge'],

@@ -3,7 +3,7 @@ import { invalidArgument, failedPrecondition, epochNotMatch } from '../../../src
 import type { StoreCommand } from '../../../src/gen/skerry/v1/placement.js';
 import {
   operatorHistoryMax,
-  stepResendMs,
+  commandResendMs,
   stepCopyMsPerMib,
   stepTimeoutMsCopy,
   stepTimeoutMsShort,
@@ -265,7 +265,7 @@ t.test('resends a command only after the resend interval has passed without prog
   admit(cluster, [newLearner]);
   cluster.controller.shardChanged(1);
   t.equal(cluster.sent.length, 1);
-  cluster.view.setTime(cluster.view.nowMs + stepResendMs);
+  cluster.view.setTime(cluster.view.nowMs + commandResendMs);
   // Commands are sent only to stores with a recent heartbeat.
   for (const id of [1, 4]) cluster.view.storeHeartbeat(id, must(cluster.view.report(id)));
   finish(cluster.controller.tick());

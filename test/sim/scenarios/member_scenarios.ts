@@ -1,4 +1,4 @@
-import { formerMemberNoticeMs, joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../../../placement/limits.js';
+import { formerMemberNoticeMs, joinAttemptsMax, joinPauseMs, memberCallTimeoutMs } from '../../../placement/limits.js';
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
@@ -8,7 +8,7 @@ import { SafetyError } from '../verdict.js';
 import { catchMoment, expectRecovery, type Stage } from './stage.js';
 
 /** The time in which a removed member that finds no other member must have been notified. */
-const noticeTimeoutMs = joinAttemptsMax * (joinAttemptMs + joinPauseMs) + 2 * formerMemberNoticeMs;
+const noticeTimeoutMs = joinAttemptsMax * (memberCallTimeoutMs + joinPauseMs) + 2 * formerMemberNoticeMs;
 
 /**
  * The only member loses everything that its engine had not synced, including its own promotion. It restarts

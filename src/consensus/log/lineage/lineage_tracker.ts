@@ -1,9 +1,10 @@
+import { repeatedLogMs } from '../../../base/limits.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
 import { currentRunId, judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
 import { type Lineage, OwnLineage, WitnessedLineages } from '../../../gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
-import { displacedLogMs, logAdvanceMs, witnessedHostsMax, witnessSaveMs } from '../limits.js';
+import { logAdvanceMs, witnessedHostsMax, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';
 import { type FileLocation, type ReadableLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
 import { Witness } from './witness.js';
@@ -177,7 +178,7 @@ export class LineageTracker {
     const verdict = judgeLineage(this.present(peerId), witnessed);
     if (verdict === 'copy') {
       this.#refuse(`${witness} has seen this server in a state that the directory lacks`);
-    } else if (verdict === 'displaced' && runtime.nowMs() - this.#displacedLoggedAtMs >= displacedLogMs) {
+    } else if (verdict === 'displaced' && runtime.nowMs() - this.#displacedLoggedAtMs >= repeatedLogMs) {
       this.#displacedLoggedAtMs = runtime.nowMs();
       logger.error(
         { witness },
