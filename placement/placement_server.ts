@@ -16,7 +16,7 @@ import { MetadataService } from '../src/gen/skerry/v1/metadata.js';
 import { RecoverService } from '../src/gen/skerry/v1/recover.js';
 import { PlacementService } from '../src/gen/skerry/v1/placement.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
-import { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
+import { AncestryTracker } from '../src/consensus/log/ancestry/ancestry_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
@@ -94,7 +94,7 @@ export class PlacementServer {
   #member: PlacementMember | null = null;
   #engine: Engine | null = null;
   #log: RaftLog | null = null;
-  #lineage: LineageTracker | null = null;
+  #ancestry: AncestryTracker | null = null;
   #grpc: RpcServer | null = null;
   #metrics: SocketServer | null = null;
   #dashboard: SocketServer | null = null;
@@ -177,9 +177,9 @@ export class PlacementServer {
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     if (readLostRows(directory.enginePath) !== null) throw lostRowsError(config.dataDir, memberId);
     const disk = new NodeDisk(this.#options.fileCalls);
-    const { log, lineage } = await this.#openLog(disk, directory.logPath, identity);
+    const { log, ancestry } = await this.#openLog(disk, directory.logPath, identity);
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
-    const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), lineage };
+    const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), ancestry };
     const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };
     const transport = new TcpTransport(about, this.#tls?.dialling('placement'), network.connect);
     const member = await PlacementMember.open({
@@ -197,7 +197,7 @@ export class PlacementServer {
       settings: buildLeaderSettings(config, runtime),
       connections: this.#connections,
       log,
-      lineage,
+      ancestry,
       engine: this.#engine,
       dialStore: network.dial(runtime, this.#tls?.dialling('store')),
       transport,
@@ -214,7 +214,7 @@ export class PlacementServer {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
-    await lineage.throwIfRefused();
+    await ancestry.throwIfRefused();
     const registry = http?.placementRegistry(member) ?? null;
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
@@ -252,7 +252,7 @@ export class PlacementServer {
     const log = (this.#log = await openRaftLog({ ...common, segmentBytes, onFatal: fatal }));
     const copyError = (evidence: string): Error => copiedMemberError(memberId, evidence);
     const { acceptRestore } = config;
-    const lineage = (this.#lineage = await LineageTracker.open({
+    const ancestry = (this.#ancestry = await AncestryTracker.open({
       ...common,
       log,
       acceptRestore,
@@ -261,13 +261,13 @@ export class PlacementServer {
       fatal,
       isIdle,
     }));
-    return { log, lineage };
+    return { log, ancestry };
   }
 
   /** Registers this member's data directory with the other members, and starts voting once enough know it. */
   async #introduceToGroup(member: PlacementMember): Promise<void> {
     const { logger, fatal } = this.#options;
-    const { memberId, members, transportId, directories, lineage } = member.options;
+    const { memberId, members, transportId, directories, ancestry } = member.options;
     const others = otherMemberIds(members, memberId);
     const send: Introduction['sendIntroduction'] = (id, request) =>
       this.#connections.unary(id, MembersService.meet, request, memberCallTimeoutMs);
@@ -297,7 +297,7 @@ export class PlacementServer {
       memberId,
       transportId,
       directories,
-      lineage,
+      ancestry,
       lastIndex,
       others,
       sendIntroduction: send,
@@ -408,7 +408,7 @@ export class PlacementServer {
     const member = this.#member;
     const engine = this.#engine;
     const log = this.#log;
-    const lineage = this.#lineage;
+    const ancestry = this.#ancestry;
     const lock = this.#lock;
     this.#lock = null;
     this.#grpc = null;
@@ -417,11 +417,11 @@ export class PlacementServer {
     this.#member = null;
     this.#engine = null;
     this.#log = null;
-    this.#lineage = null;
+    this.#ancestry = null;
     grpc?.setServing(false);
     // Close the streams first, so that the gRPC server does not wait for them.
     await (member ?? log)?.close();
-    await lineage?.close();
+    await ancestry?.close();
     this.#connections.close();
     await grpc?.close();
     await metrics?.close();

@@ -114,7 +114,7 @@ export const nightlyParts = {
     reruns: [
       'cluster/network_partitions.',
       'consensus/host/chaos.',
-      'consensus/log/lineage/histories.',
+      'consensus/log/ancestry/histories.',
       'consensus/log/model.',
       'raft/random_group.',
       'frontends/redis/extremes.',

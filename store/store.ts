@@ -203,7 +203,7 @@ export class Store {
   }
 
   get acceptsRestore(): boolean {
-    return this.#parts.lineage.acceptsRestore;
+    return this.#parts.ancestry.acceptsRestore;
   }
 
   get clusterVersion(): ClusterVersion {

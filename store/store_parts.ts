@@ -1,7 +1,7 @@
 import type { LostRows } from '../src/storage/rocksdb/rebuild.js';
 import type { MultiRaftConfig } from '../src/consensus/host/host_context.js';
 import type { MultiRaftOptionsInput } from '../src/consensus/host/options.js';
-import type { LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
+import type { AncestryTracker } from '../src/consensus/log/ancestry/ancestry_tracker.js';
 import type { RaftLog } from '../src/consensus/log/raft_log.js';
 import type { LoopLag } from './event_loop_lag.js';
 import type { StoreMemory } from './memory/store_memory.js';
@@ -22,7 +22,7 @@ export interface StoreParts extends Pick<
   readonly incarnation: number;
   readonly memory: StoreMemory;
   readonly raftLog: RaftLog;
-  readonly lineage: LineageTracker;
+  readonly ancestry: AncestryTracker;
   readonly connector: PlacementConnector;
   readonly members: PlacementCalls;
   readonly registration: Pick<Registration, 'address' | 'recorded'>;

@@ -8,7 +8,7 @@ import { type Runtime, type TimerHandle, within } from '../src/base/runtime.js';
 import { readResidentBytes } from '../src/base/resident_memory.js';
 import type { Engine } from '../src/storage/engine.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
-import { type LineageOptions, LineageTracker } from '../src/consensus/log/lineage/lineage_tracker.js';
+import { type AncestryOptions, AncestryTracker } from '../src/consensus/log/ancestry/ancestry_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
 import { makeAllocatorFrugal, openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
@@ -54,7 +54,7 @@ type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'f
  * The store as a server. Every start runs crash recovery, and there is no separate clean-start path.
  *
  *      data directory ─▶ port ─▶ identity (registered, the first time) ─▶ engine
- *        ─▶ Raft log ─▶ replicas ─▶ serve ─▶ lineage (checked by placement) ─▶ peers ─▶ metrics
+ *        ─▶ Raft log ─▶ replicas ─▶ serve ─▶ ancestry (checked by placement) ─▶ peers ─▶ metrics
  *
  * The port is opened before registration, so a store that cannot bind its address never takes that address
  * from the store that is listening on it.
@@ -73,7 +73,7 @@ export class StoreServer {
   #directory: StoreDirectory | null = null;
   #engine: Engine | null = null;
   #raftLog: RaftLog | null = null;
-  #lineage: LineageTracker | null = null;
+  #ancestry: AncestryTracker | null = null;
   #grpc: RpcServer | null = null;
   #clients: ClientStreams | null = null;
   #metrics: SocketServer | null = null;
@@ -187,8 +187,8 @@ export class StoreServer {
     const { segmentBytes, cacheBytes = memory.log_cache.bytesMax, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
-    const lineage = await this.#openLineage(directory, { disk, log: this.#raftLog, wasRegistered });
-    const ids = { hostId: storeId, clusterId, incarnation, lineage, raftTiming: resolveRaftTiming(config.raft) };
+    const ancestry = await this.#openAncestry(directory, { disk, log: this.#raftLog, wasRegistered });
+    const ids = { hostId: storeId, clusterId, incarnation, ancestry, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
     const store = (this.#store = await Store.open({
@@ -201,7 +201,7 @@ export class StoreServer {
       memory,
       engine: this.#engine,
       raftLog: this.#raftLog,
-      lineage,
+      ancestry,
       transport,
       connector: this.#connector,
       members: this.#members,
@@ -231,7 +231,7 @@ export class StoreServer {
     const services = this.#createServices(store, streams, () => registry);
     const portMemory = { incoming: memory.incoming, requests: memory.grpc_requests, responses: memory.grpc_responses };
     this.#grpc = await port.serve({ services, acceptFrames, memory: portMemory, isServing: false });
-    await this.#registration.announce(lineage);
+    await this.#registration.announce(ancestry);
     this.#checkOpen();
     await store.start();
     if (!config.raft.leases) await store.electSoleVoters();
@@ -282,12 +282,12 @@ export class StoreServer {
     }, store.memory.incoming);
   }
 
-  async #openLineage(
+  async #openAncestry(
     directory: StoreDirectory,
-    options: Pick<LineageOptions, 'disk' | 'log' | 'wasRegistered'>,
-  ): Promise<LineageTracker> {
+    options: Pick<AncestryOptions, 'disk' | 'log' | 'wasRegistered'>,
+  ): Promise<AncestryTracker> {
     const { config, logger, fatal } = this.#options;
-    this.#lineage = await LineageTracker.open({
+    this.#ancestry = await AncestryTracker.open({
       ...options,
       directory: directory.raftLogPath,
       runtime: this.#runtime,
@@ -297,9 +297,9 @@ export class StoreServer {
       copyError: (evidence) => copiedStoreError(directory.path, directory.identity.storeId, evidence),
       fatal,
     });
-    if (this.#closing !== null) await this.#lineage.close();
+    if (this.#closing !== null) await this.#ancestry.close();
     this.#checkOpen();
-    return this.#lineage;
+    return this.#ancestry;
   }
 
   #createServices(store: Store, streams: SharedStreams, registry: () => Registry | null): GrpcService[] {
@@ -394,7 +394,7 @@ export class StoreServer {
     const store = this.#store;
     await store?.leave();
     await (store ?? this.#raftLog)?.close();
-    await this.#lineage?.close();
+    await this.#ancestry?.close();
     this.#clients?.close();
     await (this.#grpc ?? this.#port)?.close();
     await this.#metrics?.close();

@@ -1,4 +1,4 @@
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
@@ -41,7 +41,7 @@ import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from '
  *
  * A directory that already participates also introduces itself at every start, but does not wait for a
  * majority. The responses say what the others remember of it, which exposes an old copy before it connects
- * to a member that knows less (src/model/lineage.ts).
+ * to a member that knows less (src/model/ancestry.ts).
  */
 export class MemberDirectories {
   /** True once a store that already belongs to a cluster has called this member. */
@@ -132,7 +132,7 @@ export interface Introduced {
   /** The cluster id that the members use among themselves. */
   readonly transportId: number;
   readonly directories: MemberDirectories;
-  readonly lineage: Pick<LineageTracker, 'peers' | 'check' | 'throwIfRefused'>;
+  readonly ancestry: Pick<AncestryTracker, 'peers' | 'check' | 'throwIfRefused'>;
 }
 
 export interface Introduction extends Introduced {
@@ -159,7 +159,7 @@ export interface Introduction extends Introduced {
 export async function introduce(introduction: Introduction): Promise<boolean> {
   const { others, directories } = introduction;
   const found = (await Promise.all(others.map((id) => introduceTo(introduction, id)))).filter((a) => a !== null);
-  await introduction.lineage.throwIfRefused();
+  await introduction.ancestry.throwIfRefused();
   if (directories.takesPart) return true;
   const fromGroup = found.filter((response) => response !== 'unknownMember');
   if (fromGroup.length < found.length) return false;
@@ -188,7 +188,7 @@ function mayFormGroup(introduction: Introduction, responses: readonly MembersMee
 
 /** Returns null if the member does not respond, or has an unexpected id or directory. */
 async function introduceTo(
-  { memberId, transportId, directories, lineage, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
+  { memberId, transportId, directories, ancestry, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
   otherId: number,
 ): Promise<MembersMeetResponse | 'unknownMember' | null> {
   const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
@@ -200,14 +200,14 @@ async function introduceTo(
     return 'unknownMember';
   }
   if (response.error !== undefined || response.memberId !== otherId) return null;
-  lineage.check(response.witnessed, `placement member ${otherId}`, otherId);
+  ancestry.check(response.witnessed, `placement member ${otherId}`, otherId);
   const first = await directories.recordDirectory(otherId, response.directoryId);
   return first.directoryId === response.directoryId ? response : null;
 }
 
 /** Handles an introduction. A response with `memberId` 0 means that this member is in another group. */
 export async function handleIntroduction(
-  { memberId, transportId, directories, lineage }: Introduced,
+  { memberId, transportId, directories, ancestry }: Introduced,
   request: MembersMeetRequest,
 ): Promise<MembersMeetResponse> {
   const { directoryId, takesPart } = directories;
@@ -224,7 +224,7 @@ export async function handleIntroduction(
     firstDirectories: [...directories.firstDirectories],
     // The stores that call a participating member are normally those of its own cluster.
     storeHasCalled: directories.storeHasCalled && !takesPart,
-    witnessed: lineage.peers.recall(request.memberId),
+    witnessed: ancestry.peers.recall(request.memberId),
   };
 }
 

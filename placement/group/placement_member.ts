@@ -10,7 +10,7 @@ import type { MemberAddress, MemberList } from '../../src/gen/skerry/v1/members.
 import type { Group, GroupStatus } from '../../src/consensus/host/host.js';
 import { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import type { MultiRaftOptionsInput } from '../../src/consensus/host/options.js';
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import type { RaftLog } from '../../src/consensus/log/raft_log.js';
 import type { ConfState } from '../../src/raft/message.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
@@ -72,7 +72,7 @@ export interface PlacementMemberOptions {
   readonly connections: MemberConnections;
   readonly dialStore: Dial;
   readonly log: RaftLog;
-  readonly lineage: LineageTracker;
+  readonly ancestry: AncestryTracker;
   readonly engine: Engine;
   readonly transport: StreamTransport;
   readonly disk: Disk;
@@ -562,7 +562,7 @@ export class PlacementMember {
    */
   async #initializeLeader(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
     // This is proposed before any request can allocate an id.
-    const skip = this.#hasSkippedIds ? null : planSkipAfterRestore(this.state, this.options.lineage);
+    const skip = this.#hasSkippedIds ? null : planSkipAfterRestore(this.state, this.options.ancestry);
     if (skip !== null) {
       await this.proposer.propose(skip);
       this.#hasSkippedIds = true;

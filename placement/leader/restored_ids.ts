@@ -1,4 +1,4 @@
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import { uniqueIdsVersion } from '../../src/model/cluster_version.js';
 import { recoveryCounterIncrements } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -10,7 +10,7 @@ import type { PlacementCommand } from '../state/commands.js';
  */
 export function planSkipAfterRestore(
   { clusterId, clusterVersion, metaRecord }: ClusterState,
-  { acceptsRestore, lastRestoreAtMs }: Pick<LineageTracker, 'acceptsRestore' | 'lastRestoreAtMs'>,
+  { acceptsRestore, lastRestoreAtMs }: Pick<AncestryTracker, 'acceptsRestore' | 'lastRestoreAtMs'>,
 ): PlacementCommand | null {
   if (clusterVersion.active >= uniqueIdsVersion) {
     return lastRestoreAtMs > (metaRecord.restoredAtMs ?? 0) ? { kind: 'skipIds', restoredAtMs: lastRestoreAtMs } : null;

@@ -1,7 +1,7 @@
 import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import { type DescribeStoreResponse, PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import {
@@ -23,7 +23,7 @@ export interface GenerationCheckOptions {
   readonly runtime: Runtime;
   readonly paced: PacedWork;
   readonly memberId: number;
-  readonly lineage: Pick<LineageTracker, 'check' | 'ownRestore' | 'refuseDespiteRestore'>;
+  readonly ancestry: Pick<AncestryTracker, 'check' | 'ownRestore' | 'refuseDespiteRestore'>;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
@@ -72,7 +72,7 @@ export class GenerationCheck {
 
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
-    if ((await Promise.all(this.#askStores(this.#options.lineage.ownRestore.isNew))).includes(true)) return false;
+    if ((await Promise.all(this.#askStores(this.#options.ancestry.ownRestore.isNew))).includes(true)) return false;
     this.#isStarting = !this.#doMostConfirm();
     return true;
   }
@@ -138,7 +138,7 @@ export class GenerationCheck {
    * `isRestore` says that this member is starting from an accepted copy.
    */
   #askStores(isRestore = false): Promise<boolean>[] {
-    const { runtime, paced, dialStore, state, memberId, lineage } = this.#options;
+    const { runtime, paced, dialStore, state, memberId, ancestry } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
     const from = this.#cursor < silent.length ? this.#cursor : 0;
     this.#cursor = from + generationCheckStoresMax;
@@ -153,9 +153,9 @@ export class GenerationCheck {
       const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
       // The copy would overwrite the store's newer keyspaces and users, which a recovery of placement keeps.
       if (isRestore && witnessed !== undefined && reply.acceptsRestore !== true) {
-        lineage.refuseDespiteRestore(witnessed, `store ${storeId} was not restored, and has seen a later state`);
+        ancestry.refuseDespiteRestore(witnessed, `store ${storeId} was not restored, and has seen a later state`);
       }
-      if (lineage.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
+      if (ancestry.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
       return false;
     });
   }

@@ -1,16 +1,16 @@
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 import type { MemberPosition } from '../../src/gen/skerry/v1/meta.js';
-import { currentRunId } from '../../src/model/lineage.js';
+import { currentRunId } from '../../src/model/ancestry.js';
 
 interface Leader {
   readonly memberId: number;
-  readonly lineage: Pick<LineageTracker, 'peers' | 'present' | 'reportPosition'>;
+  readonly ancestry: Pick<AncestryTracker, 'peers' | 'present' | 'reportPosition'>;
 }
 
 /**
  * Tells one store how far the logs of the placement members have come, so that the store can expose old
- * copies of their directories (src/model/lineage.ts). The leader also passes on what it has witnessed of the
+ * copies of their directories (src/model/ancestry.ts). The leader also passes on what it has witnessed of the
  * followers. They have no session with the store, and their copies could otherwise form a majority.
  */
 export class MemberPositions {
@@ -36,13 +36,13 @@ export class MemberPositions {
   }
 
   #readAll(): MemberPosition[] {
-    const { memberId: ownId, lineage: tracker } = this.#leader;
+    const { memberId: ownId, ancestry: tracker } = this.#leader;
     tracker.reportPosition();
     return this.#members().flatMap(({ memberId }) => {
-      const lineage = memberId === ownId ? tracker.present() : tracker.peers.recall(memberId);
-      return lineage === undefined
+      const ancestry = memberId === ownId ? tracker.present() : tracker.peers.recall(memberId);
+      return ancestry === undefined
         ? []
-        : { memberId, runId: currentRunId(lineage), sequence: lineage.sequence, lineage };
+        : { memberId, runId: currentRunId(ancestry), sequence: ancestry.sequence, lineage: ancestry };
     });
   }
 

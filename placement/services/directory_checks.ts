@@ -1,13 +1,12 @@
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
-import type { Lineage } from '../../src/gen/skerry/v1/meta.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import type { RegisterStoreRequest } from '../../src/gen/skerry/v1/placement.js';
-import { currentRunId, judgeLineage } from '../../src/model/lineage.js';
+import { currentRunId, judgeAncestry, type Ancestry } from '../../src/model/ancestry.js';
 import { failedPrecondition, placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
 import type { ClusterState } from '../state/cluster_state.js';
 
 /*
  * A store that calls the leader and the leader itself may both run on copies of their data directories
- * (src/model/lineage.ts). These checks precede all others, because an old state of placement would reject a
+ * (src/model/ancestry.ts). These checks precede all others, because an old state of placement would reject a
  * healthy store that it does not know.
  */
 
@@ -15,7 +14,7 @@ interface Member {
   readonly state: Pick<ClusterState, 'stores' | 'shards'>;
   readonly options: {
     readonly memberId: number;
-    readonly lineage: Pick<LineageTracker, 'stores' | 'check' | 'present'>;
+    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present'>;
   };
 }
 
@@ -28,7 +27,7 @@ type Caller = Pick<RegisterStoreRequest, 'storeId' | 'lineage' | 'witnessedMembe
 interface Refusal {
   readonly error: TypedError;
   /** The store needs this record to confirm that its directory is a copy. */
-  readonly witnessed?: Lineage | undefined;
+  readonly witnessed?: Ancestry | undefined;
 }
 
 export function checkSessionDirectory(member: Member, work: Leadership, frame: Caller): Refusal | null {
@@ -43,7 +42,7 @@ export function checkRegisteringDirectory(
 ): Refusal | null {
   const { storeId, directoryId } = request;
   if (storeId === 0) return checkNewDirectory(member, directoryId);
-  // The proposal rejects an unknown store or another directory, whose lineage must not be recorded.
+  // The proposal rejects an unknown store or another directory, whose ancestry must not be recorded.
   const isKnown = member.state.stores.get(storeId)?.directoryId === directoryId;
   const refusal = isKnown && !isConnectedRun(member, work, request) ? admitStore(member, work, request) : null;
   return refusal ?? checkOwnDirectory(member, request);
@@ -56,10 +55,10 @@ export function checkRegisteringDirectory(
 export function mayReclaimAddress(
   { state, options }: Member,
   { sessions }: Leadership,
-  { storeId, address, lineage }: RegisterStoreRequest,
+  { storeId, address, lineage: ancestry }: RegisterStoreRequest,
 ): boolean {
-  if (lineage === undefined || sessions.has(storeId) || state.stores.get(storeId)?.address === address) return false;
-  return judgeLineage(lineage, options.lineage.stores.recall(storeId)) === 'displaced';
+  if (ancestry === undefined || sessions.has(storeId) || state.stores.get(storeId)?.address === address) return false;
+  return judgeAncestry(ancestry, options.ancestry.stores.recall(storeId)) === 'displaced';
 }
 
 /** A repeated registration gets the same id, but not after a store has run with that id. */
@@ -67,23 +66,31 @@ function checkNewDirectory({ state, options }: Member, directoryId: string): Ref
   const storeId = state.stores.withDirectory(directoryId)?.storeId;
   if (storeId === undefined) return null;
   // A member that has not heard from the store still knows whether it has anything to lose.
-  if (options.lineage.stores.recall(storeId) === undefined && state.shards.idsOn(storeId).size === 0) return null;
+  if (options.ancestry.stores.recall(storeId) === undefined && state.shards.idsOn(storeId).size === 0) return null;
   const message = `store ${storeId} has registered with another copy of this data directory; use an empty one`;
   return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]) };
 }
 
 /** The frames of such a store overtake its registration, which would then seem to have gone back. */
-function isConnectedRun({ options }: Member, { sessions }: Leadership, { storeId, lineage }: Caller): boolean {
-  const witnessed = options.lineage.stores.recall(storeId);
-  if (lineage === undefined || witnessed === undefined) return false;
-  return sessions.has(storeId) && currentRunId(lineage) === currentRunId(witnessed);
+function isConnectedRun(
+  { options }: Member,
+  { sessions }: Leadership,
+  { storeId, lineage: ancestry }: Caller,
+): boolean {
+  const witnessed = options.ancestry.stores.recall(storeId);
+  if (ancestry === undefined || witnessed === undefined) return false;
+  return sessions.has(storeId) && currentRunId(ancestry) === currentRunId(witnessed);
 }
 
-/** Checks the lineage of a store, and records it. */
-function admitStore({ options }: Member, { sessions }: Leadership, { storeId, lineage }: Caller): Refusal | null {
-  if (lineage === undefined) return null;
-  const witness = options.lineage.stores;
-  const admission = witness.admit(storeId, lineage, sessions.has(storeId));
+/** Checks the ancestry of a store, and records it. */
+function admitStore(
+  { options }: Member,
+  { sessions }: Leadership,
+  { storeId, lineage: ancestry }: Caller,
+): Refusal | null {
+  if (ancestry === undefined) return null;
+  const witness = options.ancestry.stores;
+  const admission = witness.admit(storeId, ancestry, sessions.has(storeId));
   if (admission === 'admitted') return null;
   const witnessed = witness.recall(storeId);
   if (admission === 'deferred') {
@@ -96,10 +103,10 @@ function admitStore({ options }: Member, { sessions }: Leadership, { storeId, li
 
 /** The store keeps serving and tries another member. This one exits if its directory is the copy. */
 function checkOwnDirectory({ options }: Member, { storeId, witnessedMembers }: Caller): Refusal | null {
-  const { memberId, lineage } = options;
+  const { memberId, ancestry } = options;
   const witnessed = witnessedMembers?.byMemberId[memberId];
   // A request must not stop this member unless its sender has really seen the log.
-  if (witnessed?.logId !== lineage.present().logId || lineage.check(witnessed, `store ${storeId}`)) return null;
+  if (witnessed?.logId !== ancestry.present().logId || ancestry.check(witnessed, `store ${storeId}`)) return null;
   const message = `placement member ${memberId} has run with another copy of its data directory`;
   return { error: { ...placementUnavailable(''), message } };
 }

@@ -1,5 +1,5 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import { currentRunId } from '../../src/model/lineage.js';
+import { currentRunId } from '../../src/model/ancestry.js';
 import {
   PlacementService,
   type StoreSessionRequest,
@@ -127,7 +127,7 @@ export class StoreSessionCall {
     } else if (this.#session === null) {
       this.#open(work, frame);
     } else {
-      member.options.lineage.stores.advance(this.#session.storeId, this.#runId, frame.logSequence ?? 0);
+      member.options.ancestry.stores.advance(this.#session.storeId, this.#runId, frame.logSequence ?? 0);
       // The members' positions go out with every frame, and at the latest in response to a periodic report.
       if (frame.store !== undefined && this.#positions?.hasChanged() === true) this.#session.sendFrame();
       work.frame(this.#session, frame);

@@ -68,7 +68,7 @@ export interface HistoryRequest extends KeySpan {
   readonly version: number;
 }
 
-export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'lineage'> {
+export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'ancestry'> {
   readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -459,7 +459,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       ...page,
     };
     if (op.request.$case === 'status' || op.request.$case === 'mirror') {
-      result.restoredAtMs = this.#options.lineage.lastRestoreAtMs;
+      result.restoredAtMs = this.#options.ancestry.lastRestoreAtMs;
       const bound = history === null ? 0 : findRecoveryBound(history, getEpoch(machine.shard), result.mirror?.record);
       result.recoveredUpTo = Math.max(bound, startedAt);
     }

@@ -18,7 +18,7 @@ const rowKey = storeKey('restored');
 const noKey: Buffer = Buffer.alloc(0);
 
 interface Options extends Pick<StoreParts, 'storeId' | 'runtime' | 'logger' | 'engine' | 'raftLog' | 'clusterVersion'> {
-  readonly lineage: Pick<StoreParts['lineage'], 'ownRestore'>;
+  readonly ancestry: Pick<StoreParts['ancestry'], 'ownRestore'>;
   readonly replicas: Replicas;
   /** Executes an operation on this store. */
   readonly execute: (payload: Buffer) => Promise<Buffer>;
@@ -50,8 +50,8 @@ export class RestoredReplicas {
 
   /** Must be called after the replicas are loaded, and before they take part in their groups. */
   async load(): Promise<void> {
-    const { engine, lineage } = this.#options;
-    const { restoredAtMs, isNew } = lineage.ownRestore;
+    const { engine, ancestry } = this.#options;
+    const { restoredAtMs, isNew } = ancestry.ownRestore;
     const [stored = null] = await engine.getMany([rowKey]);
     if (stored !== null) this.#row = decodeUnbounded(RestoredSpans, Buffer.from(stored));
     if (stored !== null && this.#row.restoredAtMs === restoredAtMs) return;

@@ -40,7 +40,7 @@ const linearizableGet = { consistency: Consistency.LINEARIZABLE };
 
 export interface KvServiceOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion' | 'lineage' | 'memory'
+  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion' | 'ancestry' | 'memory'
 > {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;

@@ -42,7 +42,7 @@ interface PlacementSessionOptions extends Pick<
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
-  readonly lineage: Pick<StoreParts['lineage'], 'present' | 'check' | 'reportPosition' | 'members'>;
+  readonly ancestry: Pick<StoreParts['ancestry'], 'present' | 'check' | 'reportPosition' | 'members'>;
   readonly catalog: Pick<StoredCatalog, 'update' | 'digest'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
@@ -100,7 +100,7 @@ export class PlacementSession {
 
   /** What this store remembers of the members' data directories. */
   witnessedMembers(): WitnessedMembers {
-    return { byMemberId: this.#options.lineage.members.recallAll() };
+    return { byMemberId: this.#options.ancestry.members.recallAll() };
   }
 
   /** Sends the store's report without waiting for the next interval. */
@@ -157,7 +157,7 @@ export class PlacementSession {
   }
 
   #connect(address: string): void {
-    const { connector, reports, activity, audit, lineage } = this.#options;
+    const { connector, reports, activity, audit, ancestry } = this.#options;
     this.#connection = connector.openSession(address, {
       frame: (response) => this.#receive(address, response),
       closed: (reason) => this.#onClosed(address, reason),
@@ -168,7 +168,7 @@ export class PlacementSession {
     this.#send({
       store: this.#options.storeReport(),
       held: reports.held(),
-      lineage: lineage.present(),
+      lineage: ancestry.present(),
       witnessedMembers: this.witnessedMembers(),
       acceptsPartialAllowances: true,
       catalogDigest: this.#options.catalog.digest,
@@ -188,10 +188,10 @@ export class PlacementSession {
   }
 
   #receive(address: string, response: StoreSessionResponse): void {
-    const { members, addresses, access, lineage, fatal } = this.#options;
-    lineage.members.follow(response.memberPositions);
+    const { members, addresses, access, ancestry, fatal } = this.#options;
+    ancestry.members.follow(response.memberPositions);
     if (response.error !== undefined) {
-      lineage.check(response.witnessed, 'placement');
+      ancestry.check(response.witnessed, 'placement');
       this.#onRejected(address, response.error);
       return;
     }
@@ -285,14 +285,14 @@ export class PlacementSession {
   }
 
   #send(part: Partial<StoreSessionRequest>): void {
-    const { clusterId, storeId, members, lineage } = this.#options;
+    const { clusterId, storeId, members, ancestry } = this.#options;
     this.#connection?.write({
       ...StoreSessionRequest.create(),
       ...part,
       clusterId,
       storeId,
       generation: members.generation,
-      logSequence: this.connected ? lineage.reportPosition() : undefined,
+      logSequence: this.connected ? ancestry.reportPosition() : undefined,
     });
   }
 }

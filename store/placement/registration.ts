@@ -1,3 +1,4 @@
+import type { Ancestry } from '../../src/model/ancestry.js';
 import {
   type ClusterVersion,
   initialClusterVersion,
@@ -7,8 +8,7 @@ import {
 import type { Logger } from '../../src/base/logger.js';
 import { type Runtime, sleep, type TimerHandle, within } from '../../src/base/runtime.js';
 import { errorMessage } from '../../src/base/thrown.js';
-import type { LineageTracker } from '../../src/consensus/log/lineage/lineage_tracker.js';
-import type { Lineage } from '../../src/gen/skerry/v1/meta.js';
+import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs, directoryCheckMs } from '../limits.js';
@@ -57,7 +57,7 @@ interface RegistrationOptions {
  * Keeps this store's record at placement up to date.
  *
  * - On its first start, the store waits for placement to assign its ids.
- * - On every start it presents the lineage of its data directory, and waits briefly for the response.
+ * - On every start it presents the ancestry of its data directory, and waits briefly for the response.
  * - It keeps reporting its address in the background, and does so again whenever placement has a different
  *   one. An unresponsive store loses its address if another store registers with it.
  */
@@ -66,7 +66,7 @@ export class Registration {
   #reporting = false;
   #stopped = false;
   #retry: TimerHandle | null = null;
-  #lineage: LineageTracker | null = null;
+  #ancestry: AncestryTracker | null = null;
   /** Ends the wait of announce(). */
   #endWait: () => void = () => undefined;
 
@@ -104,16 +104,16 @@ export class Registration {
   }
 
   /**
-   * Reports this store's address and lineage before the store contacts its peers, which may know less about
+   * Reports this store's address and ancestry before the store contacts its peers, which may know less about
    * its directory than placement. Resolves when placement has responded, is unreachable or takes too long.
-   * @throws the error of the lineage tracker if the directory is a copy
+   * @throws the error of the ancestry tracker if the directory is a copy
    */
-  async announce(lineage: LineageTracker): Promise<void> {
-    this.#lineage = lineage;
+  async announce(ancestry: AncestryTracker): Promise<void> {
+    this.#ancestry = ancestry;
     const responded = new Promise<void>((resolve) => (this.#endWait = resolve));
     this.reportAddress();
     await within(this.#options.runtime, directoryCheckMs, responded);
-    await lineage.throwIfRefused();
+    await ancestry.throwIfRefused();
   }
 
   /** Reports this store's address to placement, unless a report is in flight. */
@@ -158,18 +158,18 @@ export class Registration {
   #register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
     const { connector, store, members } = this.#options;
     return this.#callPlacement((member) => {
-      const lineage = this.#lineage;
-      const lineages = lineage && {
-        lineage: lineage.present(),
-        witnessedMembers: { byMemberId: lineage.members.recallAll() },
+      const ancestry = this.#ancestry;
+      const ancestries = ancestry && {
+        lineage: ancestry.present(),
+        witnessedMembers: { byMemberId: ancestry.members.recallAll() },
       };
-      const current = { supportedVersions, generation: members.generation, ...lineages };
+      const current = { supportedVersions, generation: members.generation, ...ancestries };
       return connector.registerStore(member, { ...store(), ...change, ...current });
     });
   }
 
   /** Asks one member after another until one responds. @throws PlacementRejection */
-  async #callPlacement<T extends { readonly error: TypedError | undefined; readonly witnessed?: Lineage | undefined }>(
+  async #callPlacement<T extends { readonly error: TypedError | undefined; readonly witnessed?: Ancestry | undefined }>(
     call: (address: string) => Promise<T>,
   ): Promise<T> {
     const { runtime, logger, members } = this.#options;
@@ -187,9 +187,10 @@ export class Registration {
         }
         const { detail, message } = response.error;
         const { witnessed } = response;
-        if (witnessed !== undefined && detail?.$case === 'placementUnavailable') this.#lineage?.noteDeferred(witnessed);
+        if (witnessed !== undefined && detail?.$case === 'placementUnavailable')
+          this.#ancestry?.noteDeferred(witnessed);
         // The tracker ends the process if the directory is a copy. Otherwise placement may yet accept it.
-        if (witnessed !== undefined && this.#lineage?.check(witnessed, 'placement') === false) this.#endWait();
+        if (witnessed !== undefined && this.#ancestry?.check(witnessed, 'placement') === false) this.#endWait();
         const isTransient = witnessed !== undefined || (detail !== undefined && transientErrors.has(detail.$case));
         // A new store has no data to keep serving, and starts over with the cluster that it was configured
         // for.

@@ -131,7 +131,7 @@ export class DirectoryCopies {
     if (this.#listServers(original) !== copy.servers) this.#finish();
     else if (typeof phase === 'object') {
       const { machine } = phase;
-      const accepted = machine.lineage?.present().acceptedSequence ?? 0;
+      const accepted = machine.ancestry?.present().acceptedSequence ?? 0;
       if (accepted > 0) throw new SafetyError(`a peer has accepted the copy of ${original.name}`);
       if (machine !== original && machine.state === 'down') this.#finish();
     } else if (original.expectedFaults.has('corruption')) this.#finish();
@@ -169,7 +169,7 @@ export class DirectoryCopies {
       this.#finish();
       return;
     }
-    const trackers = this.#serversLike(original).flatMap((one) => (one === original ? [] : [one.lineage]));
+    const trackers = this.#serversLike(original).flatMap((one) => (one === original ? [] : [one.ancestry]));
     const positions = trackers.map((tracker) => tracker?.peers.recall(hostIdOf(original))?.sequence ?? 0);
     if (Math.min(...positions) < copy.sequence + batchesAheadMin) return;
     copy.phase = 'saving';

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { inspectRaftLog } from '../../src/consensus/log/opening/inspect_log.js';
-import { lineageRunsMax } from '../../src/model/lineage.js';
+import { ancestryRunsMax } from '../../src/model/ancestry.js';
 import { logDirectory, type Machine, type Storage } from '../../src/testing/machines/machine.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { cloneStore } from '../sim/directory_copies.js';
@@ -30,7 +30,7 @@ async function start(t: Test, placements = 1) {
     machine.onRefused = () => (isRefused = true);
     machine.boot();
     await clock.until(() => {
-      if ((machine.lineage?.present().acceptedSequence ?? 0) > 0) throw new Error('a peer accepts the copy');
+      if ((machine.ancestry?.present().acceptedSequence ?? 0) > 0) throw new Error('a peer accepts the copy');
       return isRefused;
     }, `${machine.name} is refused`);
     machine.onRefused = null;
@@ -39,7 +39,7 @@ async function start(t: Test, placements = 1) {
     for (const machine of cluster.machines) machine.boot();
     await clock.advance(witnessedMs);
     await clock.until(() => cluster.convergenceProblem() === null, 'the cluster is healthy');
-    const excluded = cluster.stores.filter(({ lineage }) => (lineage?.present().acceptedSequence ?? 0) === 0);
+    const excluded = cluster.stores.filter(({ ancestry }) => (ancestry?.present().acceptedSequence ?? 0) === 0);
     t.equal(excluded.length, 0, 'every store is accepted');
   };
   const replica = () => [...(follower.store?.replicas.machines() ?? [])][0];
@@ -79,7 +79,7 @@ for (const hasLed of variants([true, false])) {
     follower.takeFirstImage()();
     if (!hasLed) cluster.placements.find(({ member }) => member === cluster.placementLeader())?.kill();
     await clock.advance(witnessedMs);
-    t.equal(cluster.placementLeader()?.options.lineage.stores.recall(storeId) !== undefined, hasLed);
+    t.equal(cluster.placementLeader()?.options.ancestry.stores.recall(storeId) !== undefined, hasLed);
     follower.boot();
     await clock.until(() => follower.state === 'running', 'the store runs');
     t.equal(follower.storeId, 4);
@@ -101,7 +101,7 @@ for (const witness of ['a peer', 'placement'] as const) {
   });
 }
 
-t.test('an inspection knows the lineage files, and shows that a directory was refused', async (t) => {
+t.test('an inspection knows the ancestry files, and shows that a directory was refused', async (t) => {
   const { clock, follower, write, untilRefused } = await start(t);
   const inspect = async () => {
     const inspection = await clock.resolve(inspectRaftLog(follower.disk.mount(), logDirectory));
@@ -188,7 +188,7 @@ t.test('a restored placement member does not allocate the sessions that newer st
   t.equal(await writeAsNewClient('after'), 'after');
 });
 
-furtherTest(t, 'a follower is kept after a power cut, and after more crashes than its lineage has runs', async (t) => {
+furtherTest(t, 'a follower is kept after a power cut, and after more crashes than its ancestry has runs', async (t) => {
   const { clock, follower, replica, write, untilHealthy } = await start(t);
   await write();
   const { replicaId, applied } = must(replica(), 'a replica');
@@ -199,10 +199,10 @@ furtherTest(t, 'a follower is kept after a power cut, and after more crashes tha
     follower.boot();
     await clock.advance(crashes / 4);
   }
-  for (let runs = 0; runs <= lineageRunsMax; runs++) {
+  for (let runs = 0; runs <= ancestryRunsMax; runs++) {
     follower.powerCut();
     follower.boot();
-    while (follower.lineage === null) await clock.advance(0.1);
+    while (follower.ancestry === null) await clock.advance(0.1);
   }
   await untilHealthy();
   t.ok((replica()?.applied.index ?? 0) >= index, 'it has the acknowledged write');
@@ -227,7 +227,7 @@ t.test('a store whose last batch is corrupt after a crash is not taken for a cop
   const end = must(inspection.report.tail, 'the end of the log').offset;
   follower.disk.contents(`${logDirectory}/${segment.name}`).fill(0xff, end - 32, end);
   await untilHealthy();
-  t.equal(follower.lineage?.present().runs.at(-1)?.startSequence, last - 1, 'the log was cut');
+  t.equal(follower.ancestry?.present().runs.at(-1)?.startSequence, last - 1, 'the log was cut');
 });
 
 for (const name of ['runs', 'witnessed']) {

@@ -34,8 +34,8 @@
  *       recovery.ts               crash recovery, which also repairs the log
  *       inspect_log.ts            `skerry store inspect`, which examines a stopped store's log
  *
- *     lineage/                    detection of old and cloned data directories (src/model/lineage.ts)
- *       lineage_tracker.ts        the runs of this log, and the refusal of a copy
+ *     ancestry/                    detection of old and cloned data directories (src/model/ancestry.ts)
+ *       ancestry_tracker.ts        the runs of this log, and the refusal of a copy
  *       witness.ts                what this server remembers of the logs of others
  *       checked_file.ts           the files that hold both
  *

@@ -1,22 +1,22 @@
+import type { Ancestry } from '../../model/ancestry.js';
 import { type RaftTiming, timingConflict } from '../../model/raft_timing.js';
-import type { Lineage } from '../../gen/skerry/v1/meta.js';
 import type { Hello } from '../wire/raft_codec.js';
 
 /** Incremented when frames change in a way that an older version would misread. */
 export const protocolVersion = 1;
 
-/** The part of a LineageTracker (src/consensus/log/lineage) that keeps copies of data directories out. */
-export interface LineageGuard {
+/** The part of an AncestryTracker (src/consensus/log/ancestry) that keeps copies of data directories out. */
+export interface AncestryGuard {
   readonly isRefused: boolean;
   readonly peers: {
-    recall(hostId: number): Lineage | undefined;
-    admit(hostId: number, presented: Lineage, isConnected: boolean): 'admitted' | 'deferred' | 'refused';
+    recall(hostId: number): Ancestry | undefined;
+    admit(hostId: number, presented: Ancestry, isConnected: boolean): 'admitted' | 'deferred' | 'refused';
     advance(hostId: number, runId: number, sequence: number): void;
   };
-  present(peerId: number): Lineage;
+  present(peerId: number): Ancestry;
   reportPosition(peerId: number): number;
   noteAccepted(): void;
-  check(witnessed: Lineage | undefined, witness: string, peerId: number): boolean;
+  check(witnessed: Ancestry | undefined, witness: string, peerId: number): boolean;
 }
 
 export interface HostIdentity {
@@ -26,8 +26,8 @@ export interface HostIdentity {
   readonly incarnation: number;
   /** Absent if the host runs no Raft groups. Such a host accepts peers with any timing. */
   readonly raftTiming?: RaftTiming;
-  /** Absent if the host has no data directory. Such a host accepts peers with any lineage. */
-  readonly lineage?: LineageGuard;
+  /** Absent if the host has no data directory. Such a host accepts peers with any ancestry. */
+  readonly ancestry?: AncestryGuard;
 }
 
 export interface HandshakeRejection {
@@ -42,13 +42,13 @@ export function helloTo(self: HostIdentity, toId: number): Hello {
   return { clusterId, fromId, toId, incarnation, protocolVersion, raftTiming };
 }
 
-/** The hello of an envelope stream also has the lineages of both hosts. */
+/** The hello of an envelope stream also has the ancestries of both hosts. */
 export function exchangeHelloTo(self: HostIdentity, toId: number): Hello {
   const hello = helloTo(self, toId);
-  const { lineage } = self;
-  return lineage === undefined
+  const { ancestry } = self;
+  return ancestry === undefined
     ? hello
-    : { ...hello, lineage: lineage.present(toId), witnessed: lineage.peers.recall(toId) };
+    : { ...hello, lineage: ancestry.present(toId), witnessed: ancestry.peers.recall(toId) };
 }
 
 /** Both rejections end when a process exits, so the dialler retries as after a lost connection. */
@@ -57,20 +57,20 @@ export const stillConnected = 'stillConnected';
 
 /**
  * Checks the data directories of both hosts once the rest of a hello is accepted, and records the sender's
- * lineage. `isConnected` says whether this host has another connection to the sender's id.
+ * ancestry. `isConnected` says whether this host has another connection to the sender's id.
  */
-export function checkLineages(
-  { hostId, lineage }: HostIdentity,
+export function checkAncestries(
+  { hostId, ancestry }: HostIdentity,
   hello: Hello,
   isConnected: boolean,
 ): HandshakeRejection | null {
-  if (lineage === undefined) return null;
+  if (ancestry === undefined) return null;
   const { fromId } = hello;
   const copied = (id: number): HandshakeRejection =>
     reject(directoryCopied, `host ${id} has run with another copy of its data directory`);
-  if (!lineage.check(hello.witnessed, `host ${fromId}`, fromId)) return copied(hostId);
+  if (!ancestry.check(hello.witnessed, `host ${fromId}`, fromId)) return copied(hostId);
   if (hello.refuses === true) return reject(directoryCopied, `host ${fromId} suspects a copied data directory`);
-  const admission = hello.lineage === undefined ? 'admitted' : lineage.peers.admit(fromId, hello.lineage, isConnected);
+  const admission = hello.lineage === undefined ? 'admitted' : ancestry.peers.admit(fromId, hello.lineage, isConnected);
   if (admission === 'deferred') return reject(stillConnected, `another process is still connected as host ${fromId}`);
   return admission === 'refused' ? copied(fromId) : null;
 }

@@ -30,8 +30,8 @@
  * rejected with a reason. Both sides log it, and the dialler waits at least five seconds before it retries. A
  * second stream from the same process replaces the first.
  *
- * The hello also has the lineage of the sender's data directory, and the sender's record of the receiver's.
- * No connection is established if either directory is a copy (src/model/lineage.ts).
+ * The hello also has the ancestry of the sender's data directory, and the sender's record of the receiver's.
+ * No connection is established if either directory is a copy (src/model/ancestry.ts).
  *
  *     dialler                                   acceptor
  *       ── exchange: hello ─────────────────────▶  checks; up

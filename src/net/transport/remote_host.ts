@@ -2,14 +2,14 @@ import { must } from '../../base/assert.js';
 import { backoffMs } from '../../base/backoff.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-import { currentRunId } from '../../model/lineage.js';
+import { currentRunId } from '../../model/ancestry.js';
 import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_codec.js';
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream, StreamClose } from './frames/frame_stream.js';
 import { newEnvelope, FrameQueue } from './frames/outbox.js';
 import {
   checkHelloReply,
-  checkLineages,
+  checkAncestries,
   directoryCopied,
   exchangeHelloTo,
   type HostIdentity,
@@ -75,7 +75,7 @@ export class RemoteHost {
   #timer: TimerHandle | null = null;
   /** The incarnation of the connected process, or 0 while disconnected. */
   incarnation = 0;
-  /** The run of the connected process, or 0 if it presented no lineage. */
+  /** The run of the connected process, or 0 if it presented no ancestry. */
   #runId = 0;
   /** True from a write() that returned false until drained(). */
   #blocked = false;
@@ -167,7 +167,7 @@ export class RemoteHost {
   flush(): void {
     while (this.#state === 'up' && !this.#blocked) {
       const waiting = this.#outbox.length;
-      const frame = this.#outbox.takeFrame(this.#context.self.lineage?.reportPosition(this.hostId));
+      const frame = this.#outbox.takeFrame(this.#context.self.ancestry?.reportPosition(this.hostId));
       if (frame === null) return;
       this.#counts.messagesSent += waiting - this.#outbox.length;
       this.#write(frame);
@@ -195,7 +195,8 @@ export class RemoteHost {
     if (this.#state === 'dialling') {
       const { self } = this.#context;
       const { hello } = envelope;
-      const rejection = checkHelloReply(self, this.hostId, hello) ?? checkLineages(self, must(hello, 'a hello'), false);
+      const rejection =
+        checkHelloReply(self, this.hostId, hello) ?? checkAncestries(self, must(hello, 'a hello'), false);
       if (rejection !== null) this.#handleRejection(rejection);
       else this.#becomeUp(envelope);
     }
@@ -240,13 +241,13 @@ export class RemoteHost {
   #dispatch(envelope: Envelope): void {
     if (this.#state !== 'up') return;
     const { hostId } = this;
-    const { lineage } = this.#context.self;
-    if (lineage !== undefined) {
+    const { ancestry } = this.#context.self;
+    if (ancestry !== undefined) {
       // A copy must not vote or acknowledge anything in the moments before it exits.
-      if (lineage.isRefused) return;
-      lineage.peers.advance(hostId, this.#runId, envelope.logSequence ?? 0);
+      if (ancestry.isRefused) return;
+      ancestry.peers.advance(hostId, this.#runId, envelope.logSequence ?? 0);
       // A hello is sent before its receiver is admitted, and an earlier release admits any directory.
-      if (envelope.hello === null && this.#runId !== 0) lineage.noteAccepted();
+      if (envelope.hello === null && this.#runId !== 0) ancestry.noteAccepted();
     }
     this.#context.deliver((handlers) => {
       if (envelope.beat !== null) handlers.heartbeats(hostId, envelope.beat);

@@ -6,7 +6,7 @@ import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_code
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream } from './frames/frame_stream.js';
 import { type FrameQueue, newEnvelope } from './frames/outbox.js';
-import { checkDialler, checkLineages, exchangeHelloTo, stillConnected, type HostIdentity } from './handshake.js';
+import { checkDialler, checkAncestries, exchangeHelloTo, stillConnected, type HostIdentity } from './handshake.js';
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
 import { type PeerStats, RemoteHost, type RemoteHostContext, unknownAddress } from './remote_host.js';
 import { Snapshots } from './snapshots/snapshots.js';
@@ -206,7 +206,7 @@ export class StreamTransport {
     }
     const peer = this.#peer(hello.fromId);
     const { self } = this.#context;
-    const refusal = checkLineages(self, hello, peer.isUp());
+    const refusal = checkAncestries(self, hello, peer.isUp());
     if (refusal?.reason === stillConnected) {
       stream.destroy();
       return null;
@@ -219,7 +219,7 @@ export class StreamTransport {
       stream.destroy(refusal.message);
       return null;
     }
-    // Earlier releases present no lineage, so only the incarnation exposes a delayed hello of theirs.
+    // Earlier releases present no ancestry, so only the incarnation exposes a delayed hello of theirs.
     if (hello.lineage === undefined && hello.incarnation < peer.incarnation) {
       const message = `host ${hello.fromId} is connected as incarnation ${peer.incarnation}, not ${hello.incarnation}`;
       return this.#reject(stream, 'staleIncarnation', message);

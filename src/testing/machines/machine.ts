@@ -3,7 +3,7 @@ import { silentLogger } from '../../base/logger.js';
 import { Prng } from '../../base/prng.js';
 import { toError } from '../../base/thrown.js';
 import { MemoryEngine } from '../../storage/memory/memory_engine.js';
-import { type LineageOptions, LineageTracker } from '../../consensus/log/lineage/lineage_tracker.js';
+import { type AncestryOptions, AncestryTracker } from '../../consensus/log/ancestry/ancestry_tracker.js';
 import { openRaftLog } from '../../consensus/log/raft_log.js';
 import { type DiskOperation, MemoryDisk } from '../simulated/memory_disk.js';
 import { type MemoryNetwork, MemoryTransport } from '../simulated/memory_network/memory_network.js';
@@ -64,8 +64,8 @@ export abstract class Machine {
   disk: MemoryDisk;
   engine: MemoryEngine;
   runtime: VirtualRuntime | null = null;
-  /** The lineage tracker of the current process. */
-  lineage: LineageTracker | null = null;
+  /** The ancestry tracker of the current process. */
+  ancestry: AncestryTracker | null = null;
   /** The setting accept_restore. */
   acceptRestore: string | undefined;
   /** Called instead of the supervisor when the process exits because its directory is a copy. */
@@ -195,11 +195,11 @@ export abstract class Machine {
     runtime: VirtualRuntime,
     network: MemoryNetwork,
     host: { readonly hostId: number; readonly clusterId: number; readonly incarnation: number },
-    origin: Pick<LineageOptions, 'wasRegistered' | 'generation'>,
+    origin: Pick<AncestryOptions, 'wasRegistered' | 'generation'>,
   ) {
     const common = { runtime, logger: silentLogger };
     const { disk, log } = await this.openLog(runtime, this.logPath);
-    const lineage = await LineageTracker.open({
+    const ancestry = await AncestryTracker.open({
       ...common,
       ...origin,
       disk,
@@ -209,11 +209,11 @@ export abstract class Machine {
       copyError: (evidence) => new CopiedDirectoryError(`the directory of ${this.name} is a copy: ${evidence}`),
       fatal: this.fatal(runtime),
     });
-    this.lineage = lineage;
+    this.ancestry = ancestry;
     const alias = this.networkAlias === 0 ? undefined : this.networkAlias;
-    const transport = new MemoryTransport({ ...common, ...host, lineage, network, address: this.name, alias });
+    const transport = new MemoryTransport({ ...common, ...host, ancestry, network, address: this.name, alias });
     this.environment.net.join(this.name, network, alias ?? host.hostId, runtime);
-    return { disk, log, lineage, transport, stagingDirectory: '/staging' };
+    return { disk, log, ancestry, transport, stagingDirectory: '/staging' };
   }
 
   protected async openLog(runtime: VirtualRuntime, directory: string) {
@@ -272,7 +272,7 @@ export abstract class Machine {
     const runtime = must(this.runtime, 'a running process');
     this.#setState('down');
     this.runtime = null;
-    this.lineage = null;
+    this.ancestry = null;
     this.#failSyncs = false;
     runtime.kill();
     this.environment.net.leave(this.name);

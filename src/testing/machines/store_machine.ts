@@ -105,7 +105,7 @@ export class StoreMachine extends Machine {
       serversAreAuthenticated: false,
     });
     net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv), recovery]);
-    await registration.announce(parts.lineage);
+    await registration.announce(parts.ancestry);
     await store.start();
     this.raftLog = raftLog;
     this.store = store;

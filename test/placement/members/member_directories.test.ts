@@ -4,9 +4,9 @@ import { must } from '../../../src/base/assert.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../../src/net/rpc/channel.js';
 import type { Introduced } from '../../../placement/group/member_directories.js';
-import { Witness } from '../../../src/consensus/log/lineage/witness.js';
-import { judgeLineage } from '../../../src/model/lineage.js';
-import { lineageOf } from '../../model/lineages.js';
+import { Witness } from '../../../src/consensus/log/ancestry/witness.js';
+import { judgeAncestry } from '../../../src/model/ancestry.js';
+import { ancestryOf } from '../../model/ancestries.js';
 import { MemberDirectories, handleIntroduction, introduce } from '../../../placement/group/member_directories.js';
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';
 import { MemberDirectoryError } from '../../../placement/group/member_directory.js';
@@ -50,16 +50,16 @@ class Group {
       },
     );
     let isRefused = false;
-    const lineage: Introduced['lineage'] = {
+    const ancestry: Introduced['ancestry'] = {
       peers: this.witness,
       check: (witnessed) => {
-        const presented = lineageOf([1, 0], [2, this.startSequences.get(memberId) ?? 0]);
-        isRefused ||= judgeLineage(presented, witnessed) === 'copy';
+        const presented = ancestryOf([1, 0], [2, this.startSequences.get(memberId) ?? 0]);
+        isRefused ||= judgeAncestry(presented, witnessed) === 'copy';
         return !isRefused;
       },
       throwIfRefused: () => (isRefused ? Promise.reject(new MemberDirectoryError('a copy')) : Promise.resolve()),
     };
-    this.#running.set(memberId, { memberId, transportId, directories, lineage });
+    this.#running.set(memberId, { memberId, transportId, directories, ancestry });
     this.up.add(memberId);
   }
 
@@ -146,7 +146,7 @@ t.test('rejects a directory that lacks acknowledged entries; a participating dir
   const group = new Group(3);
   for (const id of [1, 2, 3]) group.start(id);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
-  group.witness.admit(3, { ...lineageOf([1, 0]), sequence: 20 }, false);
+  group.witness.admit(3, { ...ancestryOf([1, 0]), sequence: 20 }, false);
   group.startSequences.set(3, 20);
   t.equal(await group.introduce(3), 'takes part');
   group.startSequences.set(3, 19);

@@ -12,7 +12,7 @@ for (const ageMs of [0, 5_000]) {
       const byId = [store(0), store(1), store(2)].sort((a, b) => a.storeId - b.storeId);
       for (const original of byId.filter((_, at) => at !== 1)) {
         const { runtime, storeId } = original;
-        const runId = original.lineage?.present().runs.at(-1)?.runId;
+        const runId = original.ancestry?.present().runs.at(-1)?.runId;
         const clone = cloneStore(cluster, original, storeId);
         if (!hasOwnAddress) clone.advertiseAddress = original.name;
         let isRefused = false;
@@ -22,7 +22,7 @@ for (const ageMs of [0, 5_000]) {
         const followed = new Set<number | undefined>();
         const addresses = new Set<string | undefined>();
         await clock.until(() => {
-          followed.add(byId[1]?.lineage?.peers.recall(storeId)?.runs.at(-1)?.runId);
+          followed.add(byId[1]?.ancestry?.peers.recall(storeId)?.runs.at(-1)?.runId);
           addresses.add(cluster.placementLeader()?.state.stores.get(storeId)?.address);
           return isRefused;
         }, 'the clone exits');
@@ -49,7 +49,7 @@ t.test('a clone with accept_restore exits while its original runs, and cannot re
   await clock.advance(10_000);
   t.equal(refusals, 2);
   original.boot();
-  await clock.until(() => (original.lineage?.present().acceptedSequence ?? 0) > 0, 'a peer accepts the original');
+  await clock.until(() => (original.ancestry?.present().acceptedSequence ?? 0) > 0, 'a peer accepts the original');
 });
 
 for (const fault of ['kill', 'powerCut', 'pause'] as const) {
@@ -62,7 +62,7 @@ for (const fault of ['kill', 'powerCut', 'pause'] as const) {
     moved.boot();
     const address = (): string | undefined => cluster.placementLeader()?.state.stores.get(moved.storeId)?.address;
     await clock.until(() => address() === moved.name, 'placement records the address');
-    await clock.until(() => (moved.lineage?.present().acceptedSequence ?? 0) > 0, 'a peer accepts the store');
+    await clock.until(() => (moved.ancestry?.present().acceptedSequence ?? 0) > 0, 'a peer accepts the store');
     t.equal(moved.state, 'running');
   });
 }

@@ -33,7 +33,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'old-copy-continues',
     area: 'durability',
-    file: 'src/model/lineage.js',
+    file: 'src/model/ancestry.js',
     find: 'own?.startSequence ?? presented.sequence',
     replace: 'Infinity',
     about: 'a directory is accepted although its run began before the position that a witness saw (INV-73)',
@@ -42,7 +42,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'misled-witness-refuses-original',
     area: 'durability',
-    file: 'src/model/lineage.js',
+    file: 'src/model/ancestry.js',
     find: 'own !== undefined && isOnCopy(own, other)',
     replace: 'true',
     about: 'a witness that has accepted a clone takes the original for the copy (INV-73)',
@@ -51,7 +51,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'unsynced-position-witnessed',
     area: 'durability',
-    file: 'src/consensus/log/lineage/lineage_tracker.js',
+    file: 'src/consensus/log/ancestry/ancestry_tracker.js',
     find: 'syncedSequence - unwitnessedBatches',
     replace: 'syncedSequence + 1',
     about: 'a server reports a batch before its sync, and is taken for a copy after a power cut (INV-73)',

@@ -59,8 +59,8 @@ export async function cloneMisleadsWitness(stage: Stage): Promise<void> {
   const others = cluster.machines.filter((machine) => machine !== original && machine !== misled);
   const isRefused = bootCopy(clone);
   misled.boot();
-  const cloneRun = (): number | undefined => clone.lineage?.present().runs.at(-1)?.runId;
-  const followedRun = (): number | undefined => misled.lineage?.peers.recall(original.storeId)?.runs.at(-1)?.runId;
+  const cloneRun = (): number | undefined => clone.ancestry?.present().runs.at(-1)?.runId;
+  const followedRun = (): number | undefined => misled.ancestry?.peers.recall(original.storeId)?.runs.at(-1)?.runId;
   const isMisled = (): boolean => cloneRun() !== undefined && followedRun() === cloneRun();
   await expectRecovery(cluster, () => (isMisled() ? null : 'the clone is not accepted'));
   // Stop the clone before it can elect a leader with the misled store, which nothing would prevent.

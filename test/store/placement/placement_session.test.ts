@@ -29,8 +29,8 @@ import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/vir
 import { initialClusterVersion } from '../../../src/model/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { noActivity } from '../support/no_activity.js';
-import { Witness } from '../../../src/consensus/log/lineage/witness.js';
-import { lineageOf } from '../../model/lineages.js';
+import { Witness } from '../../../src/consensus/log/ancestry/witness.js';
+import { ancestryOf } from '../../model/ancestries.js';
 
 const reportIntervalMs = 1_000;
 
@@ -60,8 +60,8 @@ function sessionOf(
   });
   const none = { machines: () => [].values(), quarantined: () => [].values() } as unknown as Replicas;
   return new PlacementSession({
-    lineage: {
-      present: () => lineageOf([1, 0]),
+    ancestry: {
+      present: () => ancestryOf([1, 0]),
       check: () => true,
       reportPosition: () => 0,
       members: new Witness(runtime, {}),

@@ -17,8 +17,8 @@ import { del, delRange, MachineDriver, set, split, testShard, write } from '../s
 import { initialClusterVersion } from '../../../src/model/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { noActivity } from '../support/no_activity.js';
-import { Witness } from '../../../src/consensus/log/lineage/witness.js';
-import { lineageOf } from '../../model/lineages.js';
+import { Witness } from '../../../src/consensus/log/ancestry/witness.js';
+import { ancestryOf } from '../../model/ancestries.js';
 
 const checksum = (checkId: number): Command => ({
   kind: 'admin',
@@ -179,8 +179,8 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   const sent: number[] = [];
   let opened = false;
   const session = new PlacementSession({
-    lineage: {
-      present: () => lineageOf([1, 0]),
+    ancestry: {
+      present: () => ancestryOf([1, 0]),
       check: () => true,
       reportPosition: () => 0,
       members: new Witness({ nowMs: () => 0 }, {}),

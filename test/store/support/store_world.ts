@@ -19,7 +19,7 @@ import {
   StoreSessionResponse,
 } from '../../../src/gen/skerry/v1/placement.js';
 import type { StreamHandlers } from '../../../src/net/rpc/channel.js';
-import { LineageTracker } from '../../../src/consensus/log/lineage/lineage_tracker.js';
+import { AncestryTracker } from '../../../src/consensus/log/ancestry/ancestry_tracker.js';
 import { openRaftLog } from '../../../src/consensus/log/raft_log.js';
 import { logDirectory, Machine, type MachineEnvironment } from '../../../src/testing/machines/machine.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
@@ -201,10 +201,10 @@ class ScriptedStoreMachine extends Machine {
     const log = { directory: logDirectory, segmentBytes: 128 * 1024, onFatal: fatal };
     const raftLog = await openRaftLog({ ...common, ...log, ...cache });
     const copyError = (evidence: string): Error => new Error(evidence);
-    const lineage = await LineageTracker.open({ ...common, directory: logDirectory, log: raftLog, copyError, fatal });
+    const ancestry = await AncestryTracker.open({ ...common, directory: logDirectory, log: raftLog, copyError, fatal });
     const incarnation = ++this.#incarnation;
     const host = { hostId: storeId, clusterId, incarnation, runtime, logger: silentLogger };
-    const transport = new MemoryTransport({ ...host, lineage, network: net.storeRaft, address });
+    const transport = new MemoryTransport({ ...host, ancestry, network: net.storeRaft, address });
     net.join(address, net.storeRaft, storeId, runtime);
     const store = await Store.open({
       ...common,
@@ -214,7 +214,7 @@ class ScriptedStoreMachine extends Machine {
       engine: new CachedEngine(engine, cacheBytesMin),
       memory: createStoreMemory(memoryBytesRecommended),
       raftLog,
-      lineage,
+      ancestry,
       transport,
       connector: this.#placement.connector(storeId, runtime),
       members: new PlacementCalls(['placement'], runtime),

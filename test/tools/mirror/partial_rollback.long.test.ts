@@ -306,7 +306,7 @@ for (const site of ['source', 'standby'] as const) {
       store.loseDisk();
       store.acceptRestore = 'monday';
     });
-    t.equal(store.lineage?.lastRestoreAtMs, 0);
+    t.equal(store.ancestry?.lastRestoreAtMs, 0);
     t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
   });
 }

@@ -8,7 +8,7 @@ import { type Command, decodeEntryPayload, decodeEntryStamp } from '../../../net
 import { decodeWriteCommand } from '../../../net/wire/write_codec.js';
 import { formatVersion, identityName, parseSegmentName, segmentName } from '../format.js';
 import { inspectEntriesMax } from '../limits.js';
-import { isLineageFile, readOwnLineage } from '../lineage/lineage_tracker.js';
+import { isAncestryFile, readOwnAncestry } from '../ancestry/ancestry_tracker.js';
 import { RaftLogError } from '../log_error.js';
 import type { FoundEntry, SegmentedGroup, EntryLocation } from '../segmented_group.js';
 import { EntryAccess, planReads, readRun } from '../segmented_group.js';
@@ -44,7 +44,7 @@ export async function inspectRaftLog(source: LogSource, directory: string) {
   const host = new EntryAccess(0);
   const others = await otherFiles(source, directory, names);
   const scanned = segments.length === 0 ? null : await scanLog(segments, host, silentLogger);
-  const { refusal } = await readOwnLineage({ disk: source, directory, logger: silentLogger });
+  const { refusal } = await readOwnAncestry({ disk: source, directory, logger: silentLogger });
   const report = {
     formatVersion,
     directory,
@@ -77,7 +77,7 @@ async function otherFiles(source: LogSource, directory: string, names: readonly 
   const found: InspectedSegment[] = [];
   for (const name of names) {
     const kind = parseSegmentName(name)?.kind;
-    if (kind === 'log' || name === identityName || isLineageFile(name)) continue;
+    if (kind === 'log' || name === identityName || isAncestryFile(name)) continue;
     const state =
       kind === 'spare' ? 'spare' : kind === 'new' || name === `${identityName}.new` ? 'unfinished' : 'unknown';
     const file = await source.open(`${directory}/${name}`, { create: false });

@@ -1,17 +1,17 @@
 import { BoundedMap } from '../../../base/bounded_map.js';
 import type { Runtime } from '../../../base/runtime.js';
 import { markReached } from '../../../base/coverage_marks.js';
-import { currentRunId, judgeLineage } from '../../../model/lineage.js';
-import type { Lineage, MemberPosition } from '../../../gen/skerry/v1/meta.js';
+import { currentRunId, judgeAncestry, type Ancestry } from '../../../model/ancestry.js';
+import type { MemberPosition } from '../../../gen/skerry/v1/meta.js';
 import { runAliveMs, witnessedHostsMax } from '../limits.js';
 
 interface WitnessRecord {
-  readonly lineage: Lineage;
-  /** When the lineage last advanced, on the monotonic clock. */
+  readonly ancestry: Ancestry;
+  /** When the ancestry last advanced, on the monotonic clock. */
   advancedAtMs: number;
 }
 
-/** Remembers the lineages of other servers, and decides which of their directories may connect. */
+/** Remembers the ancestries of other servers, and decides which of their directories may connect. */
 export class Witness {
   /** True if a record has changed since the last call to take(). */
   hasChanged = false;
@@ -19,49 +19,49 @@ export class Witness {
   /** Ordered by the time of admission. */
   readonly #records = new BoundedMap<number, WitnessRecord>(witnessedHostsMax);
 
-  constructor(runtime: Pick<Runtime, 'nowMs'>, saved: Readonly<Record<number, Lineage>>) {
+  constructor(runtime: Pick<Runtime, 'nowMs'>, saved: Readonly<Record<number, Ancestry>>) {
     this.#runtime = runtime;
-    for (const [hostId, lineage] of Object.entries(saved)) {
-      this.#records.set(Number(hostId), { lineage, advancedAtMs: -Infinity });
+    for (const [hostId, ancestry] of Object.entries(saved)) {
+      this.#records.set(Number(hostId), { ancestry, advancedAtMs: -Infinity });
     }
   }
 
   /** When any of the servers last accepted a restore, or 0. */
   get restoredAtMs(): number {
     let latestMs = 0;
-    for (const { lineage } of this.#records.values()) latestMs = Math.max(latestMs, lineage.restoredAtMs);
+    for (const { ancestry } of this.#records.values()) latestMs = Math.max(latestMs, ancestry.restoredAtMs);
     return latestMs;
   }
 
   /** Returns a copy of the record of a server. */
-  recall(hostId: number): Lineage | undefined {
+  recall(hostId: number): Ancestry | undefined {
     const record = this.#records.get(hostId);
-    return record === undefined ? undefined : { ...record.lineage };
+    return record === undefined ? undefined : { ...record.ancestry };
   }
 
   /** Returns copies of all records. */
-  recallAll(): Record<number, Lineage> {
-    return Object.fromEntries([...this.#records].map(([hostId, { lineage }]) => [hostId, { ...lineage }]));
+  recallAll(): Record<number, Ancestry> {
+    return Object.fromEntries([...this.#records].map(([hostId, { ancestry }]) => [hostId, { ...ancestry }]));
   }
 
   /**
-   * Decides about a server that connects, and records its lineage if it is admitted. `isConnected` says
+   * Decides about a server that connects, and records its ancestry if it is admitted. `isConnected` says
    * whether a connection with the same id exists. A very recent clone looks like a restart, so it is
    * `deferred` while the previous run is alive. That run soon advances far enough to expose it.
    */
-  admit(hostId: number, presented: Lineage, isConnected: boolean): 'admitted' | 'deferred' | 'refused' {
+  admit(hostId: number, presented: Ancestry, isConnected: boolean): 'admitted' | 'deferred' | 'refused' {
     const known = this.#records.get(hostId);
     // This also refuses a message that a later one has overtaken. Its sender finds no fault, and tries again.
-    const verdict = judgeLineage(presented, known?.lineage);
+    const verdict = judgeAncestry(presented, known?.ancestry);
     if (verdict === 'copy' || verdict === 'displaced') return 'refused';
-    if (known !== undefined && currentRunId(known.lineage) === currentRunId(presented)) {
+    if (known !== undefined && currentRunId(known.ancestry) === currentRunId(presented)) {
       this.advance(hostId, currentRunId(presented), presented.sequence);
       return 'admitted';
     }
     const nowMs = this.#runtime.nowMs();
     if (verdict === 'original') markReached('original-replaces-copy');
     else if (isConnected && known !== undefined && nowMs - known.advancedAtMs < runAliveMs) return 'deferred';
-    this.#records.set(hostId, { lineage: { ...presented }, advancedAtMs: nowMs });
+    this.#records.set(hostId, { ancestry: { ...presented }, advancedAtMs: nowMs });
     this.hasChanged = true;
     return 'admitted';
   }
@@ -69,22 +69,22 @@ export class Witness {
   /** Records how far the log of an admitted run has come. */
   advance(hostId: number, runId: number, sequence: number): void {
     const record = this.#records.get(hostId);
-    if (record === undefined || sequence <= record.lineage.sequence || currentRunId(record.lineage) !== runId) return;
-    record.lineage.sequence = sequence;
+    if (record === undefined || sequence <= record.ancestry.sequence || currentRunId(record.ancestry) !== runId) return;
+    record.ancestry.sequence = sequence;
     record.advancedAtMs = this.#runtime.nowMs();
     this.hasChanged = true;
   }
 
   /** Records the positions of placement members. A copy is ignored, and exits when it is shown the record. */
   follow(positions: readonly MemberPosition[]): void {
-    for (const { memberId, runId, sequence, lineage } of positions) {
-      if (lineage !== undefined) this.admit(memberId, lineage, false);
+    for (const { memberId, runId, sequence, lineage: ancestry } of positions) {
+      if (ancestry !== undefined) this.admit(memberId, ancestry, false);
       this.advance(memberId, runId, sequence);
     }
   }
 
   /** Returns all records, to be saved. */
-  take(): Record<number, Lineage> {
+  take(): Record<number, Ancestry> {
     this.hasChanged = false;
     return this.recallAll();
   }

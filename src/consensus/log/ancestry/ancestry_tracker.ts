@@ -1,8 +1,14 @@
 import { repeatedLogMs } from '../../../base/limits.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
-import { currentRunId, judgeLineage, lineageRunsMax, unwitnessedBatches } from '../../../model/lineage.js';
-import { type Lineage, OwnLineage, WitnessedLineages } from '../../../gen/skerry/v1/meta.js';
+import {
+  currentRunId,
+  judgeAncestry,
+  ancestryRunsMax,
+  unwitnessedBatches,
+  type Ancestry,
+} from '../../../model/ancestry.js';
+import { OwnLineage as OwnAncestry, WitnessedLineages as WitnessedAncestries } from '../../../gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { logAdvanceMs, witnessedHostsMax, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';
@@ -13,15 +19,15 @@ const ownName = 'runs';
 const witnessedName = 'witnessed';
 
 /** Whether a file in the directory of the Raft log is written by the tracker, or is an unfinished version. */
-export function isLineageFile(name: string): boolean {
+export function isAncestryFile(name: string): boolean {
   return [ownName, witnessedName].includes(name.replace(/\.new$/, ''));
 }
 
-export async function readOwnLineage(location: ReadableLocation): Promise<OwnLineage> {
-  return decodeUnbounded(OwnLineage, await readCheckedFile(location, ownName));
+export async function readOwnAncestry(location: ReadableLocation): Promise<OwnAncestry> {
+  return decodeUnbounded(OwnAncestry, await readCheckedFile(location, ownName));
 }
 
-export interface LineageOptions extends FileLocation {
+export interface AncestryOptions extends FileLocation {
   readonly runtime: Runtime;
   readonly log: Pick<RaftLog, 'id' | 'syncedSequence' | 'advance'>;
   /** The name of a restore that an administrator accepts. Each name applies to a directory only once. */
@@ -39,21 +45,21 @@ export interface LineageOptions extends FileLocation {
 }
 
 /**
- * Keeps the lineage of this server's data directory, and its records of other servers (src/model/lineage.ts).
+ * Keeps the ancestry of this data directory, and the records of other servers (src/model/ancestry.ts).
  * Both are files in the directory of the Raft log, which earlier releases ignore.
  *
- * A witness only refuses connections, and returns its record. A server exits only if its own, current lineage
+ * A witness only refuses connections, and returns its record. A server exits only if its current ancestry
  * confirms that it is on a copy. A delayed message therefore cannot stop a healthy server.
  */
-export class LineageTracker {
+export class AncestryTracker {
   /** The other hosts of this server's Raft groups. */
   readonly peers: Witness;
   /** The stores that report to this placement member. */
   readonly stores: Witness;
   /** The placement members, if this server is a store. */
   readonly members: Witness;
-  readonly #options: LineageOptions;
-  readonly #own: OwnLineage;
+  readonly #options: AncestryOptions;
+  readonly #own: OwnAncestry;
   /** The last position that this process has sent to each peer. */
   readonly #sentTo = new Map<number, number>();
   /** No peer without an entry in #sentTo has been sent a later position. */
@@ -66,15 +72,15 @@ export class LineageTracker {
   #saving: Promise<boolean> | null = null;
   #displacedLoggedAtMs = -Infinity;
   /** The record that came with the last deferral. */
-  #rival: Lineage | null = null;
+  #rival: Ancestry | null = null;
 
   /**
    * Begins a run, and resolves after that is durable. Call it before anything else writes to the log.
    * @throws the result of `copyError` if an earlier run was refused
    */
-  static async open(options: LineageOptions): Promise<LineageTracker> {
+  static async open(options: AncestryOptions): Promise<AncestryTracker> {
     const { runtime, logger, log, acceptRestore = '' } = options;
-    const own = await readOwnLineage(options);
+    const own = await readOwnAncestry(options);
     const startedAtMs = Math.max(0, Math.floor(runtime.wallMs()));
     const isEmpty = log.syncedSequence === 0 && own.runs.length === 0;
     if (isEmpty) own.createdAtMs = startedAtMs;
@@ -88,13 +94,13 @@ export class LineageTracker {
     // Otherwise a supervisor could restart the copy until it reaches only servers that lack a later record.
     if (own.refusal !== '') throw options.copyError(own.refusal);
     const run = { runId: randomInt(runtime, 1, 2 ** 48), startSequence: log.syncedSequence, startedAtMs };
-    own.runs = [...own.runs, run].slice(-lineageRunsMax);
-    await writeCheckedFile(options, ownName, encodeGenerated(OwnLineage, own));
-    const witnessed = decodeUnbounded(WitnessedLineages, await readCheckedFile(options, witnessedName));
-    return new LineageTracker(options, own, witnessed);
+    own.runs = [...own.runs, run].slice(-ancestryRunsMax);
+    await writeCheckedFile(options, ownName, encodeGenerated(OwnAncestry, own));
+    const witnessed = decodeUnbounded(WitnessedAncestries, await readCheckedFile(options, witnessedName));
+    return new AncestryTracker(options, own, witnessed);
   }
 
-  private constructor(options: LineageOptions, own: OwnLineage, witnessed: WitnessedLineages) {
+  private constructor(options: AncestryOptions, own: OwnAncestry, witnessed: WitnessedAncestries) {
     const { runtime, log } = options;
     this.#options = options;
     this.#own = own;
@@ -140,11 +146,11 @@ export class LineageTracker {
   }
 
   /**
-   * Returns the lineage to present to a peer, or without `peerId` to a server of the other kind. It has the
+   * Returns the ancestry to present to a peer, or without `peerId` to a server of the other kind. It has the
    * last position that was sent there instead of the current one, because the log of a process that was
    * reverted with its memory keeps growing, and would soon pass the position that the witness remembers.
    */
-  present(peerId?: number): Lineage {
+  present(peerId?: number): Ancestry {
     const { log, generation } = this.#options;
     const { runs, restoredAtMs, createdAtMs } = this.#own;
     const sequence = peerId === undefined ? this.#sent : (this.#sentTo.get(peerId) ?? this.#sentToOthers);
@@ -172,10 +178,10 @@ export class LineageTracker {
    * Compares this directory with what `witness` remembers of it, and returns whether the two may communicate.
    * If the directory is a copy, that is recorded and the server fails. `peerId` is as in present().
    */
-  check(witnessed: Lineage | undefined, witness: string, peerId?: number): boolean {
+  check(witnessed: Ancestry | undefined, witness: string, peerId?: number): boolean {
     if (this.isRefused) return false;
     const { runtime, logger } = this.#options;
-    const verdict = judgeLineage(this.present(peerId), witnessed);
+    const verdict = judgeAncestry(this.present(peerId), witnessed);
     if (verdict === 'copy') {
       this.#refuse(`${witness} has seen this server in a state that the directory lacks`);
     } else if (verdict === 'displaced' && runtime.nowMs() - this.#displacedLoggedAtMs >= repeatedLogMs) {
@@ -194,7 +200,7 @@ export class LineageTracker {
    * run keeps advancing, it is alive, and a copy of it is refused despite an accepted restore. The copy would
    * otherwise wait, and replace the original with old data at its next restart.
    */
-  noteDeferred(rival: Lineage): void {
+  noteDeferred(rival: Ancestry): void {
     const previous = this.#rival;
     this.#rival = rival;
     if (previous === null) return;
@@ -203,9 +209,9 @@ export class LineageTracker {
   }
 
   /** Fails if a record shows that this directory is a copy, even if an administrator has accepted it. */
-  refuseDespiteRestore(witnessed: Lineage, evidence: string): void {
+  refuseDespiteRestore(witnessed: Ancestry, evidence: string): void {
     const presented = { ...this.present(), restoredAtMs: witnessed.restoredAtMs };
-    if (!this.isRefused && judgeLineage(presented, witnessed) === 'copy') this.#refuse(evidence);
+    if (!this.isRefused && judgeAncestry(presented, witnessed) === 'copy') this.#refuse(evidence);
   }
 
   /** Ends the start of a server that has been refused. @throws the result of `copyError` */
@@ -229,7 +235,7 @@ export class LineageTracker {
 
   async #writeWitnessed(): Promise<boolean> {
     const records = { peers: this.peers.take(), stores: this.stores.take(), members: this.members.take() };
-    const content = encodeGenerated(WitnessedLineages, records);
+    const content = encodeGenerated(WitnessedAncestries, records);
     try {
       await writeCheckedFile(this.#options, witnessedName, content);
       return true;
@@ -244,7 +250,7 @@ export class LineageTracker {
   #refuse(evidence: string): void {
     const { logger, copyError, fatal } = this.#options;
     markReached('copy-refused');
-    const content = encodeGenerated(OwnLineage, { ...this.#own, refusal: evidence });
+    const content = encodeGenerated(OwnAncestry, { ...this.#own, refusal: evidence });
     this.#refusal = writeCheckedFile(this.#options, ownName, content)
       .catch((err: unknown) => logger.warn({ err }, 'could not record that this data directory is a copy'))
       .then(() => copyError(evidence));

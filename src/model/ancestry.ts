@@ -4,9 +4,9 @@ import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
  * The rule that detects old and cloned data directories, for stores and placement members alike (INV-73).
  *
  * Raft relies on a server's disk to remember its votes and acknowledgements, which a copy has forgotten.
- * Every start of a server begins a run at the end of its Raft log. The runs form the lineage of the
- * directory. Other servers, the witnesses, remember the lineage and how far its last run has come. Servers of
- * one kind witness each other, and stores and placement members witness the other kind.
+ * Every start of a server begins a run at the end of its Raft log. The runs form the ancestry of the
+ * directory. Other servers, the witnesses, remember the ancestry and how far its last run has come. Servers
+ * of one kind witness each other, and stores and placement members witness the other kind.
  *
  *     original   run A ──────────●──────────▶ 200 ─ run B ──▶ 260
  *     copy                   100 └─ run C ──▶
@@ -19,8 +19,11 @@ import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
  * a position that the process has never sent to it.
  */
 
-/** The runs that a lineage keeps. A witness that has missed all of them compares only the positions. */
-export const lineageRunsMax = 32;
+/** The protocol keeps the released name. Everywhere else, a lineage belongs to a standby keyspace. */
+export type Ancestry = Lineage;
+
+/** The runs that an ancestry keeps. A witness that has missed all of them compares only the positions. */
+export const ancestryRunsMax = 32;
 
 /**
  * The batches at the end of a log that are not reported to witnesses. Recovery cannot distinguish a corrupt
@@ -35,10 +38,10 @@ export const unwitnessedBatches = 1;
  * - `displaced`: the witness has followed a copy, and no other server has accepted this directory since the
  *   two diverged. The copy may have acknowledged writes in its place, so it is excluded until one does.
  */
-export type LineageVerdict = 'continues' | 'copy' | 'original' | 'displaced';
+export type AncestryVerdict = 'continues' | 'copy' | 'original' | 'displaced';
 
-/** Compares the lineage that a server presents with the one that a witness remembers for the same id. */
-export function judgeLineage(presented: Lineage, witnessed: Lineage | undefined): LineageVerdict {
+/** Compares the ancestry that a server presents with the one that a witness remembers for the same id. */
+export function judgeAncestry(presented: Ancestry, witnessed: Ancestry | undefined): AncestryVerdict {
   if (witnessed === undefined) return 'continues';
   if (presented.logId !== witnessed.logId) return judgeOtherLog(presented, witnessed);
   if (presented.restoredAtMs > witnessed.restoredAtMs) return 'continues';
@@ -49,14 +52,14 @@ export function judgeLineage(presented: Lineage, witnessed: Lineage | undefined)
   const isSuccessor = other === undefined || common === undefined;
   if (isSuccessor && reached >= witnessed.sequence) return 'continues';
   if (other === undefined || presented.restoredAtMs < witnessed.restoredAtMs) return 'copy';
-  const mayHaveForgotten = Math.max(presented.runs.length, witnessed.runs.length) >= lineageRunsMax;
+  const mayHaveForgotten = Math.max(presented.runs.length, witnessed.runs.length) >= ancestryRunsMax;
   if (common === undefined && mayHaveForgotten) return 'copy';
   if (own !== undefined && isOnCopy(own, other)) return 'copy';
   return presented.acceptedSequence > other.startSequence ? 'original' : 'displaced';
 }
 
 /** Of two logs under one id, the later one lacks everything that the server did with the first. */
-function judgeOtherLog(presented: Lineage, witnessed: Lineage): LineageVerdict {
+function judgeOtherLog(presented: Ancestry, witnessed: Ancestry): AncestryVerdict {
   // An administrator can replace a log, by recovering placement or by accepting a restore.
   const lead =
     (presented.generation ?? 0) - (witnessed.generation ?? 0) || presented.restoredAtMs - witnessed.restoredAtMs;
@@ -68,7 +71,7 @@ function judgeOtherLog(presented: Lineage, witnessed: Lineage): LineageVerdict {
 }
 
 /** Returns the run after `common`, or the first run if there is no common one. */
-function findSuccessor({ runs }: Lineage, common: Run | undefined): Run | undefined {
+function findSuccessor({ runs }: Ancestry, common: Run | undefined): Run | undefined {
   return runs[runs.findIndex(({ runId }) => runId === common?.runId) + 1];
 }
 
@@ -81,6 +84,6 @@ function isOnCopy(run: Run, rival: Run): boolean {
   return Math.abs(lead) > unwitnessedBatches ? lead < 0 : run.startedAtMs > rival.startedAtMs;
 }
 
-export function currentRunId({ runs }: Lineage): number {
+export function currentRunId({ runs }: Ancestry): number {
   return runs.at(-1)?.runId ?? 0;
 }

@@ -1,5 +1,5 @@
 import { must } from '../../../../src/base/assert.js';
-import { unwitnessedBatches } from '../../../../src/model/lineage.js';
+import { unwitnessedBatches } from '../../../../src/model/ancestry.js';
 import { connectStores, type Contact, type Directory, openSession, reissuesStoreId, Server } from './servers.js';
 
 /**

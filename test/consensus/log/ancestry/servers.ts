@@ -1,9 +1,9 @@
 import type { Disk } from '../../../../src/base/disk.js';
 import { silentLogger } from '../../../../src/base/logger.js';
 import type { Runtime } from '../../../../src/base/runtime.js';
-import { LineageTracker } from '../../../../src/consensus/log/lineage/lineage_tracker.js';
-import { currentRunId } from '../../../../src/model/lineage.js';
-import { checkLineages, exchangeHelloTo } from '../../../../src/net/transport/handshake.js';
+import { AncestryTracker } from '../../../../src/consensus/log/ancestry/ancestry_tracker.js';
+import { currentRunId } from '../../../../src/model/ancestry.js';
+import { checkAncestries, exchangeHelloTo } from '../../../../src/net/transport/handshake.js';
 import { MemberPositions } from '../../../../placement/members/member_positions.js';
 import { checkRegisteringDirectory, checkSessionDirectory } from '../../../../placement/services/directory_checks.js';
 import { ClusterState } from '../../../../placement/state/cluster_state.js';
@@ -18,7 +18,7 @@ export interface Directory {
 }
 
 interface Process {
-  readonly tracker: LineageTracker;
+  readonly tracker: AncestryTracker;
   readonly log: { readonly id: string; syncedSequence: number; advance(): void };
   readonly files: Record<string, Buffer>;
 }
@@ -53,7 +53,7 @@ async function startProcess(directory: Directory, startedAtMs: number): Promise<
   } as unknown as Runtime;
   const failure = { copyError: (evidence: string) => new Error(evidence), fatal: () => undefined };
   const location = { disk: diskWith(files), directory: '/log', logger: silentLogger };
-  return { tracker: await LineageTracker.open({ ...location, ...failure, runtime, log }), log, files };
+  return { tracker: await AncestryTracker.open({ ...location, ...failure, runtime, log }), log, files };
 }
 
 /**
@@ -122,14 +122,14 @@ export type Contact = readonly [Server, Server, isConnected: boolean];
 
 /** The handshake of the transport between two stores, and then one frame in each direction. */
 export async function connectStores(dialler: Server, acceptor: Server, from: number, to: number): Promise<Contact> {
-  const host = (hostId: number, lineage: LineageTracker) => ({ hostId, clusterId: 1, incarnation: 1, lineage });
+  const host = (hostId: number, ancestry: AncestryTracker) => ({ hostId, clusterId: 1, incarnation: 1, ancestry });
   const [, hello] = await dialler.call(['hello', from, to], ({ tracker }) => exchangeHelloTo(host(from, tracker), to));
   const [replied, reply] = await acceptor.call(['accept', hello], ({ tracker }) => {
-    const refuses = checkLineages(host(to, tracker), hello, false) !== null;
+    const refuses = checkAncestries(host(to, tracker), hello, false) !== null;
     return { ...exchangeHelloTo(host(to, tracker), from), refuses };
   });
   const [checked, rejection] = await dialler.call(['check', reply], ({ tracker }) =>
-    checkLineages(host(from, tracker), reply, false),
+    checkAncestries(host(from, tracker), reply, false),
   );
   if (reply.refuses || rejection !== null) return [checked, replied, false];
   const send = (server: Server, peerId: number) =>
@@ -163,7 +163,7 @@ export async function openSession(store: Server, leader: Server, storeId: number
     witnessedMembers: { byMemberId: tracker.members.recallAll() },
   }));
   const [opened, { refusal, positions }] = await leader.call(['serve', first], ({ tracker }) => {
-    const options = { memberId, lineage: tracker };
+    const options = { memberId, ancestry: tracker };
     const refusal = checkSessionDirectory({ state, options }, work, first);
     const feed = new MemberPositions(options, () => [{ memberId, address: 'member' }]);
     return { refusal, positions: refusal === null ? feed.take() : [] };
@@ -184,7 +184,7 @@ export async function openSession(store: Server, leader: Server, storeId: number
 export async function reissuesStoreId(leader: Server, storeId: number): Promise<boolean> {
   const request = { storeId: 0, directoryId: `store-${storeId}` };
   const [, refusal] = await leader.call(['register', request], ({ tracker }) =>
-    checkRegisteringDirectory({ state, options: { memberId, lineage: tracker } }, work, request),
+    checkRegisteringDirectory({ state, options: { memberId, ancestry: tracker } }, work, request),
   );
   return refusal === null;
 }
