@@ -137,7 +137,7 @@ async function awaitOutcome(
   requested: 'success' | 'canceled',
 ): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
   if (wait) await until(() => isFinished(operator));
-  // Until the log has its end, the next leader would resume the operator, and undo its override if it failed.
+  // Until its result is in the log, the next leader would resume the operator, and might undo its override.
   const isOpen = (): boolean => member.state.operators.get(operator.operatorId)?.overridesBefore !== undefined;
   if (wait && isFinished(operator) && isOpen() && member.leading === work) {
     const ended = member.proposer.propose({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] });

@@ -65,7 +65,7 @@ export function mayReclaimAddress(
 function checkNewDirectory({ state, options }: Member, directoryId: string): Refusal | null {
   const storeId = state.stores.withDirectory(directoryId)?.storeId;
   if (storeId === undefined) return null;
-  // A member that has not heard from the store still knows whether it has anything to lose.
+  // Even without a record of its ancestry, a store that has replicas must not start with an empty log.
   if (options.ancestry.stores.recall(storeId) === undefined && state.shards.idsOn(storeId).size === 0) return null;
   const message = `store ${storeId} has registered with another copy of this data directory; use an empty one`;
   return { error: failedPrecondition('DIRECTORY_DUPLICATED', message, [storeId]) };

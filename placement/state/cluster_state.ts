@@ -450,7 +450,7 @@ export class ClusterState {
   #removeOverrides(span: KeyspaceSpan): number {
     const count = this.overrides.overlapping(span.keyspaceId, span).length;
     this.#putOverrides(span, []);
-    // An operator that fails later must not bring them back.
+    // An operator that fails later must not restore the removed overrides.
     for (const record of this.operators.running()) {
       const before = record.overridesBefore;
       if (before?.keyspaceId !== span.keyspaceId) continue;

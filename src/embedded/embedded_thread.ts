@@ -37,7 +37,7 @@ function fail(error: unknown): never {
 }
 
 function judgeOutlook(error: unknown): Outlook {
-  // The message decides, because the application's thread gets nothing else.
+  // The error is classified by its message, because the application's thread receives nothing else.
   if (isShortage(classify(error))) return 'passing';
   if (error instanceof DatabaseUnusableError) return error.cause instanceof EngineError ? 'doubtful' : 'final';
   return isServing || isLocked(error) ? 'final' : 'doubtful';

@@ -244,7 +244,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     const { machine, group } = call;
     const { clock, runtime } = this.#options;
     const restored = { keyspaceId: machine.shard.keyspaceId, startKey: op.startKey, endKey: op.endKey, position };
-    // A timeline that started before the position would be asked for again.
+    // The timeline must start after the restored position, or the restored store would request another.
     const isEarly = comparePositions(readPosition(machine), position) < 0;
     if (!needsTimeline(machine, restored)) this.#respond(call, op);
     else if (isEarly || (!clock.isVerified && this.#unverifiedStarts.has(machine))) {

@@ -46,7 +46,7 @@ export function findLoadSplitKey(shard: Shard, intervals: readonly (readonly Spl
   if (best !== undefined && measureShare(later, best) >= loadSplitShareMin) return best;
   const [gap] = findWidestGap(keys).flatMap(toSplitKeys);
   if (gap === undefined || measureShare(later, gap) < loadSplitShareMin) return null;
-  // One range of keys that moves across the gap leaves it behind soon.
+  // A busy range that is moving across the gap will soon be on one side, so the shares must be stable.
   return Math.abs(measureSides(samples, gap)[0] - measureSides(later, gap)[0]) < loadSplitShareMin ? gap : null;
 }
 

@@ -110,7 +110,7 @@ export async function findFork(
   for await (const { changes } of log.read(Math.max(start.revision, log.availableAfter), lineage.upTo))
     found = addChanges(found, changes);
   const hasMark = ({ revision }: LineageMark): Promise<boolean> => hasChanges(log, revision - 1, revision);
-  // A log begins at a revision that its shard has had, so one that has dropped the last mark had reached it.
+  // A log is trimmed only up to a revision that its shard has reached, so a trimmed mark counts as found.
   const hasLast = start !== last || last.revision <= log.availableAfter || (await hasMark(last));
   if (hasLast && found.digest === last.digest) return null;
   let upTo = lineage.upTo;

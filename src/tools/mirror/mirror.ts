@@ -114,7 +114,7 @@ async function waitForChange(options: MirrorOptions, before: MirrorRecord | unde
 }
 
 async function runUntilPromoted(options: MirrorOptions): Promise<void> {
-  // This needs no source, because after a disaster a supervisor would otherwise restart the mirror forever.
+  // The source is not contacted here, or a supervisor would restart the mirror forever after a disaster.
   const finalRole = findFinalRole((await readStandby(options))?.record, options.name);
   if (finalRole?.reason === 'PROMOTED') throw finalRole;
   let source: MirrorSource | undefined;
@@ -196,7 +196,7 @@ class Mirror {
   async #handleFailure(error: unknown): Promise<void> {
     if (!(error instanceof SkerryError)) throw error;
     if (this.#options.signal.aborted || hasReason(error, fencedReason)) return;
-    // A promotion removes the report, but one that was in flight may have come back.
+    // A promotion removes the report, but a write that was in flight may have stored it again.
     if (hasReason(error, 'PROMOTED')) await saveReport(this.#options, null);
     else await this.#report(error.message);
     // A revision that is a few seconds ahead of the source's clock can be closed a moment later.
@@ -275,7 +275,7 @@ class Mirror {
       this.#log(`following ${describePeer(this.#source.peer)} from ${formatTime(claim.record.completeAtMs)}`);
       await applyChanges(claim, this.#source);
     } catch (error) {
-      // A request that was aborted does not know why.
+      // The error of an aborted request does not contain the reason for the abort.
       throw claim.signal.reason instanceof SkerryError ? claim.signal.reason : error;
     } finally {
       signal.removeEventListener('abort', stop);
@@ -292,7 +292,7 @@ class Mirror {
     // The earlier holder may have changed the state after it was examined.
     const gap = this.#check(claim.found);
     if (gap?.reason === 'FORKED' && claim.record.role === MirrorRole.STANDBY) {
-      // The source's evidence does not last, and a later `recopy` would then discard the standby.
+      // The fork is stored, because `recopy` would discard the standby once the source no longer shows it.
       await claim.publish(markFork(claim.record, { after: 0, upTo: claim.record.cursor }));
       throw gap;
     }
@@ -306,7 +306,7 @@ class Mirror {
       if (!claim.found.isUniform || lineage !== claim.record.lineage) await claim.publish({ lineage });
     }
     this.#record = claim.record;
-    // This comes first, because a cut hides that a shard has gone back.
+    // The check detects a restored shard by its low revision, so it must run before cut() raises that.
     if (claim.record.role === MirrorRole.STANDBY) await verifyLineage(claim, this.#source);
     await this.#source.cut(claim.signal);
   }

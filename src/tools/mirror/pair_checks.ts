@@ -107,7 +107,7 @@ export function checkPair(source: MirrorSource, standby: KeyspaceClient): void {
     throw new MirrorRefusal('SWAPPED', `${message}: swap --source and --placement`);
   }
   if (record?.role === MirrorRole.COPYING) {
-    // This is no refusal, because it passes by itself.
+    // The error is retryable, because the copy completes without an administrator.
     const message = 'the source is itself a standby whose copy is not complete';
     throw new SkerryError('FAILED_PRECONDITION', message, { retryable: true, details: { reason: incompleteReason } });
   }

@@ -227,9 +227,9 @@ async function handOver(
   options: StandbyOptions,
 ): Promise<void> {
   const { runtime } = claim.client;
-  // This comes first, because a claim or a cut of the source hides that a shard has gone back.
+  // The check detects a restored shard by its low revision, which a claim or cut() would raise.
   await verifyLineage(claim, source);
-  // What can fail for lack of a grant or a cluster version comes before the source is frozen.
+  // The steps that can fail for lack of a grant or a cluster version run before the source is frozen.
   const sourceClaim = await atSource(KeyspaceClaim.take(source.client, source.state));
   try {
     checkFreezable(sourceClaim.found.record, standby);
@@ -247,7 +247,7 @@ async function handOver(
     let lastRevision = await source.cut(claim.signal);
     await applyChanges(claim, source, lastRevision);
     await markHandedOver(sourceClaim);
-    // A source that went back to an older copy meanwhile was not frozen until it got the mark.
+    // If the source was restored meanwhile, it may have accepted writes until markHandedOver() froze it.
     if (source.client.mirror.connectionsOpened !== connections)
       await applyChanges(claim, source, (lastRevision = await source.cut(claim.signal)));
     await openForWrites(claim, lastRevision, true);

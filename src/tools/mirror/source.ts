@@ -72,7 +72,7 @@ export class MirrorSource {
   /** Refreshes the state, and returns the change log as it is now. */
   async openLog(signal: AbortSignal = new AbortController().signal): Promise<SourceLog> {
     const { availableAfter, revision, timeline } = await this.refresh(signal);
-    // Without a history, the next attempt to read changes reports that.
+    // If the source keeps no history, the next attempt to read changes reports the error.
     const read: SourceLog['read'] = (after, upTo) => this.changes({ after, upTo, timeline }, signal);
     return { availableAfter: availableAfter ?? revision, timeline, read };
   }
@@ -110,7 +110,7 @@ export class MirrorSource {
 
   async *changes(request: LogRequest, signal: AbortSignal): AsyncGenerator<LogBatch, void> {
     const { upTo } = request;
-    // Without an end, the mirror's heartbeat detects that the source is unavailable.
+    // A read without `upTo` needs no timeout, because the heartbeat detects an unavailable source.
     const timeoutMs = upTo === undefined ? undefined : requestTimeoutMs;
     try {
       const open = (stop: AbortSignal): AsyncIterable<LogBatch> =>

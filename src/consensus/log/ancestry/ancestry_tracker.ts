@@ -87,7 +87,7 @@ export class AncestryTracker {
     if (acceptRestore !== '' && acceptRestore !== own.restoreName) {
       logger.warn({ acceptRestore }, 'accepting this data directory even if it is an old copy');
       own.restoreName = acceptRestore;
-      // A new directory is not a copy, and mirrors would distrust their standbys after a dated restore.
+      // A new directory is not a copy. Recording a restore for it would make mirrors suspect a fork.
       if (!isEmpty || options.wasRegistered === true) own.restoredAtMs = Math.max(own.restoredAtMs + 1, startedAtMs);
       own.refusal = '';
     }

@@ -51,7 +51,7 @@ export class Witness {
    */
   admit(hostId: number, presented: Ancestry, isConnected: boolean): 'admitted' | 'deferred' | 'refused' {
     const known = this.#records.get(hostId);
-    // This also refuses a message that a later one has overtaken. Its sender finds no fault, and tries again.
+    // A delayed message of a healthy server is also refused. That server passes its own check, and retries.
     const verdict = judgeAncestry(presented, known?.ancestry);
     if (verdict === 'copy' || verdict === 'displaced') return 'refused';
     if (known !== undefined && currentRunId(known.ancestry) === currentRunId(presented)) {
