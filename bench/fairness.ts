@@ -35,7 +35,7 @@ export const run = workload('fairness', specs, async ({ against, callers, rounds
   await using systems = new Systems();
   const builds = new Map([
     ['this build', await startServices(await systems.startSkerry(), python)],
-    ['baseline', await startServices(await systems.startSkerry({ root }), python)],
+    ['baseline', await startServices(await systems.startSkerry({ root }), python, root)],
   ]);
   for (const services of builds.values()) await measure(services, callers, warmup);
   for (let round = 0; round < rounds; round++) {
@@ -63,11 +63,11 @@ export const run = workload('fairness', specs, async ({ against, callers, rounds
   );
 });
 
-async function startServices(skerry: Skerry, python: string): Promise<Service[]> {
+async function startServices(skerry: Skerry, python: string, clientRoot?: string): Promise<Service[]> {
   const systems = [
     ['TypeScript', 'update', skerry],
-    ['Go', 'checked update', await skerry.startGoClient()],
-    ['Python', 'checked update', await skerry.startPythonClient(python, 'client')],
+    ['Go', 'checked update', await skerry.startGoClient(clientRoot)],
+    ['Python', 'checked update', await skerry.startPythonClient(python, 'client', clientRoot)],
   ] as const;
   return systems.map(([language, operation, { generators }]) => ({
     language,

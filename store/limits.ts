@@ -80,6 +80,14 @@ export const resolvedBytesMax = 4 * 1024 * 1024;
 export const outdatedChecksMax = 4;
 /** How long a reservation can be renewed, in milliseconds. It bounds the delay from a stuck client. */
 export const reservationHoldMsMax = 60_000;
+/** A writer gets a retry hold once it has lost with this many versions of a key in a row. */
+export const lossesBeforeHold = 2;
+/** A leader forgets the losses of a writer that has not lost again for this long. */
+export const retryGapMsMax = 1_000;
+/** The pairs of a writer and a key whose losses a store counts. Further writers get no hold meanwhile. */
+export const lossRecordsMax = 4_096;
+/** A writer gets no hold for this multiple of its excess idle time, which then costs others about 5%. */
+export const idleHoldPauseFactor = 20;
 /** Read locks on one key. Their row must fit in a snapshot chunk. */
 export const keyLocksMax = 1_024;
 /** Bytes charged for a lock in addition to its key and value. */

@@ -14,8 +14,7 @@ import (
 // An atomic write, an enqueue and the commit of a transaction take the first of three ways that is open:
 //
 //  1. Straight to the leader, if all keys are in one shard. The session deduplicates it, as for a put.
-//  2. Through a gateway with a ticket (tickets.go). The gateway coordinates the shards, and gives turns to
-//     contended writers.
+//  2. Through a gateway with a ticket (tickets.go). The gateway coordinates the shards.
 //  3. Through a gateway with an idempotency record. This is for large writes and older clusters, and for invalid
 //     writes, whose errors the gateway reports.
 
@@ -63,10 +62,7 @@ func (c *Client) sendCommit(ctx context.Context, w *commit) (response *gatewaypb
 	if w == nil {
 		return nil, nil
 	}
-	isContended := func(check *gatewaypb.Check) bool { return c.contended.has(check.Key) }
-	if w.isTransaction || !slices.ContainsFunc(w.checks, isContended) {
-		response, err = c.commitAtLeader(ctx, w)
-	}
+	response, err = c.commitAtLeader(ctx, w)
 	if response == nil && err == nil && len(w.mutations) > 0 {
 		response, err = c.commitWithTicket(ctx, w)
 	}
@@ -89,6 +85,10 @@ func (c *Client) commitAtLeader(ctx context.Context, w *commit) (*gatewaypb.Writ
 	op := operations.Get().(*operation)
 	defer op.recycle()
 	var command kvpb.WriteCommand
+	if w.isTransaction {
+		// The retry runs at a gateway, so it could not use a retry hold.
+		command.Writer = proto.Uint64(0)
+	}
 	for _, m := range w.mutations {
 		_, isPut := m.Op.(*gatewaypb.Mutation_Put)
 		op.wantsReport = op.wantsReport || !isPut && !w.isTransaction

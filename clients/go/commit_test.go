@@ -91,15 +91,16 @@ func TestTicketIsReplacedByARecordOnlyIfNothingWasApplied(t *testing.T) {
 	expect(t, second.Ticket == nil && second.IdempotencyKey != "" && receive(t, result).Applied, true)
 }
 
-func TestWriterThatHasLostUsesTheGateway(t *testing.T) {
+func TestWriterThatHasLostRetriesAtTheLeader(t *testing.T) {
 	cluster, db := startClusterWithTickets(t)
 	write := db.Atomic().Check("a", 5).Put("a", 1)
 	result := startAtomic(t, write)
 	cluster.nextOp().failCheck()
 	expect(t, receive(t, result).FailedChecks, []int{0})
 	result = startAtomic(t, write)
-	cluster.nextCall(new(gatewaypb.WriteRequest)).reply(t, &gatewaypb.WriteResponse{Applied: true})
-	expect(t, receive(t, result).Applied, true)
+	cluster.nextOp().failCheck()
+	expect(t, receive(t, result).FailedChecks, []int{0})
+	expect(t, db.contended.has([]byte("a")), true)
 	for key := range contendedKeysMax + 1 {
 		db.contended.add([]byte(strconv.Itoa(key)))
 	}

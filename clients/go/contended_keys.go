@@ -8,8 +8,8 @@ import (
 	"skerry/internal/pb/gatewaypb"
 )
 
-// contendedKeys has the keys on which this client has recently lost a conflict. Their checked writes and
-// transactions go through a gateway, because only that queues them fairly.
+// contendedKeys has the keys on which this client has recently lost a conflict. Their transactions go through a
+// gateway, which reserves the keys.
 type contendedKeys struct {
 	mutex sync.Mutex
 	until map[string]time.Time

@@ -146,7 +146,7 @@ const (
 	// Up to localUpdatesMax updates of a key take turns in the client, and wait at most localUpdateWaitMax.
 	localUpdatesMax    = 2
 	localUpdateWaitMax = 250 * time.Millisecond
-	// A key counts as contended for longer than a gateway remembers the loss of a writer.
+	// A key counts as contended for longer than a leader remembers the loss of a writer.
 	contendedFor     = 2 * time.Second
 	contendedKeysMax = 4096
 	// Without a session for tickets, a commit uses a record after ticketWaitMax. Placement is asked again after

@@ -27,6 +27,11 @@ export const lockedRangesMax = 256;
 export const reservedKeysMax = commandOpsMax;
 /** How long a reservation lasts without renewal, and thus how long a dead client delays others. */
 export const reservationMs = 1_000;
+/** How long a retry hold lasts: many times a read and a write. It doubles for a writer that was too slow. */
+export const retryHoldMs = 50;
+export const retryHoldMsMax = 400;
+/** How long a failed checked write waits for a shard's hold. It bounds the delay if no retry follows. */
+export const retryHoldWaitMsMax = 2_000;
 /**
  * Maximum writes after the first in a write run (a batch of queued writes to the same keys). It is a quarter
  * of the sequence numbers that a shard keeps per session.

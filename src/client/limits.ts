@@ -181,23 +181,6 @@ export const callerFramesMax = 64;
 export const waitingTransactionsMax = 250_000;
 /** A transaction also backs off after this many conflicts with other clients despite its reservations. */
 export const conflictsWithoutBackoffMax = 2;
-/** A checked write waits for a turn once its writer has lost with this many revisions of a key in a row. */
-export const lossesBeforeTurn = 2;
-/** A checked write that begins later than this after its writer's previous one does not count as a retry. */
-export const retryGapMsMax = 1_000;
-/** For this long after a writer has lost, a gateway asks the leader whether the writer has a turn. */
-export const borrowAfterLossMs = 10_000;
-/** How long a failed checked write waits for a turn at most. It bounds the delay if no retry follows. */
-export const turnWaitMsMax = 2_000;
-/** How long a turn lasts: many times a read and a write. It doubles for a writer that has missed its turn. */
-export const turnHoldMs = 50;
-export const turnHoldMsMax = 400;
-/** A writer may take this long to read again, or as long as its write takes, without counting as idle. */
-export const turnIdleMs = 5;
-/** The idle time that a usually prompt writer is forgiven, as after a garbage collection. */
-export const turnCreditMsMax = 100;
-/** A writer gets no turn for this multiple of its further idle time, so it costs others about 5%. */
-export const turnPauseFactor = 20;
 /** A retry fetches the keys of its last attempt in one round trip, unless there are more than this. */
 export const prefetchedKeysMax = 64;
 /** A second attempt reuses the counts of the first, unless there are more than this. */

@@ -37,6 +37,11 @@ export class DeadlineWheel {
     });
   }
 
+  /** The time until a deadline fires. It is negative if the entry is not in the wheel. */
+  leftMs({ dueTick }: DeadlineEntry): number {
+    return dueTick * wheelTickMs - this.#runtime.nowMs();
+  }
+
   /** Does nothing when it is not in the wheel. */
   remove(due: DeadlineEntry): void {
     this.#wheel.remove(due);

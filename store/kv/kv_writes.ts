@@ -68,7 +68,13 @@ export class KvWrites {
     call.key = write.keys[0] ?? write.checkKeys[0];
     this.#context.meter.countWrite(call, write.keys, 1 + following.length);
     if (this.#context.reservations.isIdle) this.#write(call, write, following);
-    else this.#context.reservations.admit(call, write, () => this.#write(call, write, following));
+    else this.#context.reservations.admit(call, write, () => this.#write(call, write, this.#trimRun(call, following)));
+  }
+
+  /** Ends a run before its first write that has to wait. The client sends the rest again. */
+  #trimRun(call: KvCall, following: readonly Command[]): readonly Command[] {
+    const end = following.findIndex(({ content }) => this.#context.reservations.blocks(call, content as ShardWrite));
+    return end === -1 ? following : following.slice(0, end);
   }
 
   /** `following` holds the remaining commands of a write run. */
@@ -76,7 +82,8 @@ export class KvWrites {
     call.proposed = true;
     call.enter('commit');
     const beganMs = this.#runtime.nowMs();
-    this.#context.admission.writes.enter();
+    const { admission, reservations } = this.#context;
+    admission.writes.enter();
     // Pending writes are limited by their encoded size. Many small mutations take far more memory when
     // decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
@@ -85,13 +92,18 @@ export class KvWrites {
       call.group.propose(command, (outcome, timing) => {
         const owner = findLockOwner(write.step);
         if (owner !== undefined) call.caller.locks?.add(call.op.shardId, owner.sessionId);
-        if (this.#proposalEnded(call, beganMs, outcome, timing))
-          this.#finishWrite(call, write, following, outcome.result);
+        if (!this.#proposalEnded(call, beganMs, outcome, timing)) return;
+        if (outcome.result.kind === 'written') reservations.recordApplied(call.op.shardId, write, beganMs);
+        this.#finishWrite(call, write, following, outcome.result);
       });
     } else {
       call.group.proposeAtomically([command, ...following], (outcome, timing) => {
-        if (this.#proposalEnded(call, beganMs, outcome, timing))
-          this.#finishRun(call, write, following, outcome.result);
+        if (!this.#proposalEnded(call, beganMs, outcome, timing)) return;
+        for (const [at, { kind }] of outcome.result.entries()) {
+          const applied = at === 0 ? write : (following[at - 1]?.content as ShardWrite);
+          if (kind === 'written') reservations.recordApplied(call.op.shardId, applied, beganMs);
+        }
+        this.#finishRun(call, write, following, outcome.result);
       });
     }
   }
@@ -124,8 +136,11 @@ export class KvWrites {
         if (kind === 'conflict') this.#context.meter.countConflict(call.machine, call.key);
       const finish = (): void => call.complete(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
       // The response may be large, so it waits until its client has capacity for it.
-      if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
-      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
+      const respond = (): void => this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
+      if (outcomes.every((one) => one.kind === 'conflict'))
+        this.#context.reservations.recordConflict(call, write, outcomes[0]?.failedChecks ?? [], respond);
+      else if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
+      else respond();
       return;
     }
     const first = must(results[0], 'the outcome of the first write');
@@ -151,7 +166,8 @@ export class KvWrites {
       this.#context.meter.countConflict(machine, write.checkKeys[result.failedChecks[0] ?? -1] ?? call.key);
       // The response may contain a large value.
       const finish = (): void => call.complete(ResultKind.write, encodeConflict(result));
-      this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
+      const respond = (): void => this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
+      this.#context.reservations.recordConflict(call, write, result.failedChecks, respond);
     } else if (result.kind !== 'locked') {
       // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
       const items =
@@ -160,8 +176,6 @@ export class KvWrites {
           : result.kind === 'status' && result.status.kind === 'committed'
             ? result.status.keys
             : [];
-      if (result.kind === 'written' && write.step === null)
-        this.#context.reservations.committed(machine.shardId, write);
       if (items.length <= immediateResultsMax) this.#respondToWrite(call, result);
       else this.#batcher.respondFromMemory({ call, engineKeys: [], finish: () => this.#respondToWrite(call, result) });
     } else if (write.step === null) {

@@ -7,7 +7,7 @@ import { Claim, WaitQueue } from '../../src/model/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
-import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
+import { encodeWriteResult, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
 import { readRevision } from '../../src/net/wire/row_codec.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
@@ -15,7 +15,8 @@ import { findPriority } from '../kv/write_priority.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, outdatedChecksMax, reservationHoldMsMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
-import { findLockOwner, takesLocks } from './keyed_step.js';
+import { takesLocks } from './keyed_step.js';
+import { type Attempt, findWriter, RetryHolds, toAttempt, writerName } from './retry_holds.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
 
@@ -31,13 +32,11 @@ interface Reservation extends DeadlineEntry {
   call: KvCall | null;
   /** The encoded key whose row is sent with the grant, if the client has asked for that. */
   readonly rowKey: Uint8Array | undefined;
-  /** Names the session or the writer for whose retry it holds the keys. Null for a transaction. */
-  readonly heldFor: string | null;
 }
 
 const emptyResult = { applied: true, current: null, revision: 0, failedChecks: [], findings: [] } as const;
 
-/** A write that waits for a reservation. */
+/** A write that waits for a claim. */
 interface DelayedWrite {
   readonly footprint: Footprint;
   /** Proposes the write, unless that has happened already. */
@@ -48,21 +47,18 @@ interface DelayedWrite {
 type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
 
 /**
- * The fair wait queues of the shards that this store leads. A transaction that has lost a conflict reserves
- * its keys here before it reads them again. Other writes to those keys then wait until it has committed.
+ * The fair wait queues of the shards that this store leads. A queue has three kinds of claims: the
+ * reservations of transactions, the retry holds of checked writes (retry_holds.ts), and the writes that wait
+ * for either. docs/internals/waiting.md is the overview of all waiting for keys.
  *
- * Reservations exist only in the leader's memory, so they cost no Raft round. They only order the waiting
- * transactions. Isolation comes from the checks and locks of the commit. A reservation ends when its
- * transaction releases it or stops renewing it, so a dead client delays others for at most reservationMs.
+ * Claims exist only in the leader's memory, so they cost no Raft round. They affect only the order of writes.
+ * Isolation comes from the checks and locks of the commit. A reservation ends when its transaction releases
+ * it or stops renewing it, so a dead client delays others for at most reservationMs.
  *
- * Two kinds of writes never wait here, which rules out deadlocks. A write of a transaction that has a
- * reservation proceeds immediately. A step of two-phase commit without one fails, because it may hold locks
- * elsewhere. Renewals do not wait either, because a slow reader would otherwise end leases and locks. They
- * cause no conflict, because they keep the revision of their entry or change only a queue's hidden rows.
- *
- * A client also reserves keys for a caller whose checked writes keep failing (retry_turns.ts). Such a
- * reservation can admit every write of its session to those keys, because the caller's retry waits behind
- * them in the client. It can also name its writer, so that the gateway of another store can use it.
+ * Two kinds of writes never wait here, which rules out deadlocks. A write that has a reservation or a hold
+ * proceeds immediately. A step of two-phase commit without one fails, because it may hold locks elsewhere.
+ * Renewals do not wait either, because a slow reader would otherwise end leases and locks. They cause no
+ * conflict, because they keep the revision of their entry or change only a queue's hidden rows.
  */
 export class Reservations {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
@@ -71,9 +67,12 @@ export class Reservations {
   /** Only shards with claims have a queue. */
   readonly #queues = new Map<number, WaitQueue>();
   readonly #reservations = new Map<string, Reservation>();
-  /** The granted reservations by `heldFor`. */
-  readonly #turns = new Map<string, Set<Reservation>>();
-  /** The writes that wait, by shard and session. */
+  readonly #holds: RetryHolds;
+  /** The claims of the granted holds, by writer. */
+  readonly #held = new Map<string, Set<Claim>>();
+  /** The claims that end with a call. */
+  readonly #callClaims = new Map<KvCall, Set<Claim>>();
+  /** The writes that wait, by writer. */
   readonly #delayed = new Map<string, Set<DelayedWrite>>();
   readonly #memory: MemoryAccount;
 
@@ -82,34 +81,32 @@ export class Reservations {
     this.#readNow = readNow;
     this.#runtime = runtime;
     this.#deadlines = deadlines;
-  }
-
-  /** The number of reservations that are granted or waiting. */
-  get size(): number {
-    return this.#reservations.size;
+    this.#holds = new RetryHolds(runtime, deadlines, (attempt, onGranted) => this.#claimForHold(attempt, onGranted));
   }
 
   execute(call: KvCall, step: ReserveStep): void {
-    if (step.writer !== 0 && (step.renew || step.release)) {
-      this.#executeForWriter(call, step);
+    if (step.loss !== undefined || step.admitsSession || step.writer !== 0) {
+      this.#executeLoss(call, step);
       return;
     }
     const name = reservationName(call.op.shardId, step.id?.sessionId ?? 0, step.id?.number ?? 0);
     const existing = this.#reservations.get(name);
     if (existing !== undefined && step.renew) this.#renew(existing);
-    // A second request after a merge would otherwise wait behind claims that wait for the first.
+    // After a merge, a transaction can reserve one shard twice. Its first claim would block its second.
     else if (existing !== undefined) this.#end(existing);
     if (!step.renew && !step.release) this.#reserve(call, name, step);
     else call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, applied: existing !== undefined }));
   }
 
-  #executeForWriter(call: KvCall, { writer, writes, release }: ReserveStep): void {
-    const footprint = { reads: emptyKeySet, ranges: [], writes: new Set(writes.map(bytesToMapKey)) };
-    const turn = this.#findTurn(writerName(call.op.shardId, writer), footprint);
-    const grantedMs = turn?.grantedMs ?? null;
-    if (turn !== undefined && release) this.#end(turn);
-    const revision = grantedMs === null ? 0 : 1 + Math.floor(this.#runtime.nowMs() - grantedMs);
-    call.complete(ResultKind.write, encodeWritten(revision));
+  #executeLoss(call: KvCall, { id, loss, writes, writer: oldWriter }: ReserveStep): void {
+    const { shardId } = call.op;
+    const writer = writerName(shardId, loss?.writer ?? id?.sessionId ?? 0);
+    // The writes of a gateway of 0.4.0 do not name their writer, so they could not use a hold.
+    const keys = oldWriter === 0 ? new Set(writes.map(bytesToMapKey)) : emptyKeySet;
+    call.key = writes[0] && call.machine.shardKeys.fromEncoded(writes[0]);
+    this.#holds.recordLoss(call, { shardId, writer, keys, version: loss?.revision ?? 0, isReported: true }, (applied) =>
+      call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, applied })),
+    );
   }
 
   /** True if no write has to wait, which is the usual case. */
@@ -117,48 +114,40 @@ export class Reservations {
     return this.#queues.size === 0;
   }
 
-  /**
-   * Calls `propose` when no granted claim blocks the write, or fails the call. Claims that are still waiting
-   * do not stop a write, because it cannot delay them, and the transaction that they wait for may be waiting
-   * for it.
-   */
+  /** Calls `propose` when the write is not blocked, or fails the call. */
   admit(call: KvCall, write: ShardWrite, propose: () => void): void {
+    if (!this.blocks(call, write)) propose();
+    else if (write.step !== null) call.failAsLocked(call.key);
+    else this.#delay(call, write, propose);
+  }
+
+  /**
+   * Whether a granted claim blocks the write. Claims that are still waiting do not stop a write, because it
+   * cannot delay them, and the transaction that they wait for may be waiting for it.
+   */
+  blocks(call: KvCall, write: ShardWrite): boolean {
     const queue = this.#queues.get(call.op.shardId);
-    const { step } = write;
-    if (step === null && findPriority(write) === 'upkeep') {
-      propose();
-      return;
-    }
-    const footprint = {
-      // Read locks would block a waiting writer, just as write locks block a reader.
-      reads: takesLocks(step) ? toMapKeys(write.checkKeys) : emptyKeySet,
-      ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
-      writes: toMapKeys(write.keys),
-    };
-    if (queue === undefined || write.command.reservation !== undefined || !queue.isHeldAgainst(footprint)) {
-      propose();
-      return;
-    }
-    const session = sessionName(call.op.shardId, findLockOwner(step)?.sessionId ?? write.command.sessionId);
-    if (this.#findTurn(session, footprint) !== undefined || this.#isOutdated(call, write)) propose();
-    else if (step !== null) call.failAsLocked(call.key);
-    else this.#delay(call, session, footprint, propose);
+    if (queue === undefined || write.command.reservation !== undefined) return false;
+    if (write.step === null && findPriority(write) === 'upkeep') return false;
+    const footprint = toFootprint(write);
+    if (!queue.isHeldAgainst(footprint)) return false;
+    // A hold admits all writes of its writer, because the retry may be queued behind them in the client.
+    const held = this.#held.get(findWriter(call.op.shardId, write)) ?? [];
+    return ![...held].some((claim) => usesClaimedKey(footprint, claim)) && !this.#isOutdated(call, write);
   }
 
-  #delay(call: KvCall, session: string, footprint: Footprint, propose: () => void): void {
+  #delay(call: KvCall, write: ShardWrite, propose: () => void): void {
+    const writer = findWriter(call.op.shardId, write);
     const start = (): void => {
-      if (removeFrom(this.#delayed, session, delayed)) propose();
+      if (!removeFrom(this.#delayed, writer, delayed)) return;
+      if (this.#isOutdated(call, write)) this.#releaseClaims(call);
+      propose();
     };
-    const delayed = { footprint, start };
-    addTo(this.#delayed, session, delayed);
-    call.onDone(() => removeFrom(this.#delayed, session, delayed));
+    const delayed = { footprint: toFootprint(write), start };
+    addTo(this.#delayed, writer, delayed);
+    call.onDone(() => removeFrom(this.#delayed, writer, delayed));
     call.beginLockWait(call.key);
-    this.#claimFor(call, footprint, start);
-  }
-
-  #findTurn(heldFor: string, footprint: Footprint): Reservation | undefined {
-    for (const one of this.#turns.get(heldFor) ?? []) if (usesReservedKey(footprint, one)) return one;
-    return undefined;
+    this.#claimFor(call, delayed.footprint, start);
   }
 
   /** Whether a check of the write is certain to fail. The write then disturbs no reservation. */
@@ -170,13 +159,23 @@ export class Reservations {
     });
   }
 
-  /** Ends the reservation of a transaction that has committed, without waiting for its client to do so. */
-  committed(shardId: number, { command, keys }: ShardWrite): void {
-    if (command.reservation === undefined) return;
-    const reservation = this.#reservations.get(reservationName(shardId, command.sessionId, command.reservation));
-    // The gateway records a failed check under another key, and keeps the reservation for the retry.
-    const footprint = { reads: emptyKeySet, ranges: [], writes: toMapKeys(keys) };
-    if (reservation !== undefined && usesReservedKey(footprint, reservation)) this.#end(reservation);
+  /** Ends the hold or the reservation of a write that was applied, without waiting for its client. */
+  recordApplied(shardId: number, write: ShardWrite, proposedMs: number): void {
+    const { reservation: number, sessionId, writer } = write.command;
+    const attempt = this.#holds.isEmpty || writer === 0 ? null : toAttempt(shardId, write);
+    if (attempt !== null) this.#holds.recordWin(attempt, proposedMs);
+    if (number === undefined || write.step !== null) return;
+    const reservation = this.#reservations.get(reservationName(shardId, sessionId, number));
+    if (reservation !== undefined) this.#end(reservation);
+  }
+
+  /** Counts a failed check or swap, unless its client does that. `respond` may have to wait for a hold. */
+  recordConflict(call: KvCall, write: ShardWrite, failedChecks: readonly number[], respond: () => void): void {
+    const attempt = isUnreportedLoss(write, failedChecks) ? toAttempt(call.op.shardId, write) : null;
+    // The hold would wait behind the claims of its own call.
+    this.#releaseClaims(call);
+    if (attempt === null) respond();
+    else this.#holds.recordLoss(call, attempt, respond);
   }
 
   /** Blocks new locks on the keys of a call that has repeatedly waited for locks, until it is complete. */
@@ -193,8 +192,29 @@ export class Reservations {
         if (!call.isDone) start?.();
       }),
     );
-    call.onDone(() => this.#release(shardId, claim));
+    addTo(this.#callClaims, call, claim);
+    call.onDone(() => this.#releaseClaims(call));
     this.#getQueue(shardId).add(claim);
+  }
+
+  #releaseClaims(call: KvCall): void {
+    for (const claim of this.#callClaims.get(call) ?? []) this.#release(call.op.shardId, claim);
+    this.#callClaims.delete(call);
+  }
+
+  #claimForHold({ shardId, writer, keys }: Attempt, onGranted: () => void): () => void {
+    const grant = (): void => {
+      if (claim.state === 'released') return;
+      addTo(this.#held, writer, claim);
+      for (const { footprint, start } of this.#delayed.get(writer) ?? []) if (usesClaimedKey(footprint, claim)) start();
+      onGranted();
+    };
+    const claim = new Claim({ reads: keys, ranges: [], writes: keys }, () => inMicrotask(grant));
+    if (this.#getQueue(shardId).add(claim)) inMicrotask(grant);
+    return () => {
+      removeFrom(this.#held, writer, claim);
+      this.#release(shardId, claim);
+    };
   }
 
   #reserve(call: KvCall, name: string, step: ReserveStep): void {
@@ -210,6 +230,8 @@ export class Reservations {
       writes: new Set(writes.map(bytesToMapKey)),
       ranges: ranges.map(footprintRange),
     };
+    // Released clients do not mark the commits of transactions, so this one may have received a hold.
+    this.#holds.cancel(writerName(shardId, step.id?.sessionId ?? 0), footprint.reads);
     const claim = new Claim(footprint, () => inMicrotask(() => this.#grant(reservation)));
     const expire = (): void => this.#end(reservation);
     const rowKey = returnRow && reads.length === 1 ? reads[0] : undefined;
@@ -223,7 +245,6 @@ export class Reservations {
       grantedMs: null,
       call,
       rowKey,
-      heldFor: toHeldFor(shardId, step),
     };
     this.#reservations.set(name, reservation);
     this.#memory.add(bytes);
@@ -251,11 +272,6 @@ export class Reservations {
     const current =
       reservation.rowKey !== undefined && call.hasCapacity ? this.#readNow(call, reservation.rowKey) : null;
     call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, current }));
-    if (reservation.heldFor === null) return;
-    addTo(this.#turns, reservation.heldFor, reservation);
-    for (const { footprint, start } of this.#delayed.get(reservation.heldFor) ?? []) {
-      if (usesReservedKey(footprint, reservation)) start();
-    }
   }
 
   #renew(reservation: Reservation): void {
@@ -268,7 +284,6 @@ export class Reservations {
   #end(reservation: Reservation): void {
     if (this.#reservations.get(reservation.name) !== reservation) return;
     this.#reservations.delete(reservation.name);
-    if (reservation.heldFor !== null) removeFrom(this.#turns, reservation.heldFor, reservation);
     this.#memory.add(-reservation.bytes);
     this.#deadlines.remove(reservation);
     this.#release(reservation.shardId, reservation.claim);
@@ -294,25 +309,30 @@ function reservationName(shardId: number, sessionId: number, number: number): st
   return `${shardId}/${sessionId}/${number}`;
 }
 
-function sessionName(shardId: number, sessionId: number): string {
-  return `${shardId}/${sessionId}`;
+/** Whether a write has lost against another writer, and its client will neither report that nor reserve. */
+function isUnreportedLoss(write: ShardWrite, failedChecks: readonly number[]): boolean {
+  const { writer, reservation, sessionId, checks = [] } = write.command;
+  if (writer !== undefined || reservation !== undefined || write.step !== null) return false;
+  if (sessionId === 0 || write.mutations.length === 0 || findPriority(write) === 'upkeep') return false;
+  // Reading again does not help a write that requires the absence of a key.
+  return failedChecks.every((at) => checks[at]?.revision !== 0);
 }
 
-function writerName(shardId: number, writer: number): string {
-  return `${shardId}/writer ${writer}`;
+function toFootprint({ step, keys, checkKeys }: ShardWrite): Footprint {
+  return {
+    // Read locks would block a waiting writer, just as write locks block a reader.
+    reads: takesLocks(step) ? toMapKeys(checkKeys) : emptyKeySet,
+    ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
+    writes: toMapKeys(keys),
+  };
 }
 
-function toHeldFor(shardId: number, { id, admitsSession, writer }: ReserveStep): string | null {
-  if (admitsSession) return sessionName(shardId, id?.sessionId ?? 0);
-  return writer === 0 ? null : writerName(shardId, writer);
-}
-
-function usesReservedKey({ reads, writes }: Footprint, { claim }: Reservation): boolean {
+function usesClaimedKey({ reads, writes }: Footprint, claim: Claim): boolean {
   for (const keys of [writes, reads]) for (const key of keys) if (claim.footprint.writes.has(key)) return true;
   return false;
 }
 
-function addTo<T>(index: Map<string, Set<T>>, name: string, item: T): void {
+function addTo<Name, T>(index: Map<Name, Set<T>>, name: Name, item: T): void {
   index.set(name, (index.get(name) ?? new Set<T>()).add(item));
 }
 

@@ -56,12 +56,15 @@ async def test_a_ticket_is_retried_until_it_is_used_up(fake: FakeCluster, monkey
     assert (last.HasField("ticket"), bool(last.idempotency_key), (await commit).applied) == (False, True, True)
 
 
-async def test_a_writer_that_has_lost_uses_the_gateway(fake: FakeCluster) -> None:
+async def test_a_writer_that_has_lost_retries_at_the_leader(fake: FakeCluster) -> None:
     write = fake.client.atomic().check("a", 5).put("a", 1)
     commit = asyncio.create_task(write.commit())
     fake.fail_check(await fake.next_op())
     assert (await commit).failed_checks == ("a",)
-    assert (await asyncio.gather(write.commit(), serve_write(fake)))[0].applied
+    commit = asyncio.create_task(write.commit())
+    fake.succeed(retry := await fake.next_op())
+    assert (await commit).applied
+    assert not retry.write.HasField("writer")
 
 
 def test_the_contended_keys_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -258,7 +258,7 @@ export class KeyspaceClient {
 
   /** Whether keys are held for the next checked write of this writer (transactions/retry_turns.ts). */
   hasTurn(writer: string): boolean {
-    return this.#calls.transactions.turns.hasTurn(writer);
+    return this.#calls.transactions.checkedWrites.hasHold(writer);
   }
 
   /** Returns the cached shards, between which there may be gaps. */

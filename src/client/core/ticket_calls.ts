@@ -14,7 +14,7 @@ import { listFailedChecks, parseWrite } from './write_calls.js';
 
 export interface Ticketed {
   readonly ticket: Ticket;
-  /** Set if the caller should get a turn when its checks keep failing. */
+  /** Set if the caller should get a retry hold when its checks keep failing. */
   readonly writer: Pick<CheckedWrite<never>, 'writer' | 'writerId'> | null;
 }
 
@@ -36,14 +36,12 @@ export const ticketWriteCall: Call<
     const context = toBatchContext(core, options);
     const { writer, checks } = request;
     if (writer === null) return commitOnce(context, request);
-    return transactions.turns.run({ ...writer, checks, listFailed: listFailedChecks }, context, (turn) => {
-      const reservation = turn?.reservation?.number;
-      // The queued writes may be waiting for this turn to end.
-      return commitOnce(reservation === undefined ? context : { ...context, lane: 'direct' }, {
-        ...request,
-        reservation,
-      });
-    });
+    return transactions.checkedWrites.run(
+      { ...writer, checks, listFailed: listFailedChecks },
+      context,
+      (writerId, mayHaveHold) =>
+        commitOnce(mayHaveHold ? { ...context, lane: 'direct' } : context, { ...request, writerId }),
+    );
   },
 };
 

@@ -131,8 +131,10 @@ function commitChecked(
   context: BatchContext,
   request: CommitRequest,
 ): Promise<WriteResult> {
-  const write = { writer: '', checks: request.checks, listFailed: listFailedChecks, isQueued: true };
-  return transactions.turns.run(write, context, () => commitAtomically(context, request));
+  const write = { checks: request.checks, listFailed: listFailedChecks };
+  return transactions.checkedWrites.run(write, context, (writerId) =>
+    commitAtomically(context, { ...request, writerId }),
+  );
 }
 
 export function listFailedChecks({ failedChecks }: WriteResult): readonly number[] {

@@ -7,6 +7,7 @@ import {
   numbersFieldSize,
   optionalBytesFieldSize,
   plainBytesFieldSize,
+  varintSize,
   Writer,
 } from './writer.js';
 
@@ -59,6 +60,8 @@ export interface WriteCommand {
    * The sequence of the write whose outcome must precede this one (write_run_rules.ts). Absent or 0 for none.
    */
   readonly follows?: number;
+  /** Selects a retry hold. Absent and 0 differ (WriteCommand in kv.proto). */
+  readonly writer?: number | undefined;
 }
 
 /** Empty lists that all writes share. */
@@ -82,6 +85,7 @@ const reservationTag = (12 << 3) | 0;
 const shardVersionTag = (13 << 3) | 0;
 const mirrorTag = (14 << 3) | 2;
 const followsTag = (16 << 3) | 0;
+const writerTag = (17 << 3) | 0;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
@@ -101,8 +105,9 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     numberFieldSize(reservation) +
     numberFieldSize(shardVersion) +
     optionalBytesFieldSize(mirror);
-  // This tag has two bytes.
+  // These tags have two bytes.
   if (follows !== 0) size += 1 + numberFieldSize(follows);
+  if (command.writer !== undefined) size += 2 + varintSize(command.writer);
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -132,6 +137,10 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     writer.varint(followsTag);
     writer.varint(follows);
   }
+  if (command.writer !== undefined) {
+    writer.varint(writerTag);
+    writer.varint(command.writer);
+  }
   return writer.finish();
 }
 
@@ -153,6 +162,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let reservation = 0;
   let shardVersion = 0;
   let follows = 0;
+  let writer: number | undefined;
   let mirror: Buffer | undefined;
   while (reader.more()) {
     const tag = reader.tag();
@@ -172,6 +182,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === shardVersionTag) shardVersion = reader.varint();
     else if (tag === mirrorTag) mirror = reader.bytes();
     else if (tag === followsTag) follows = reader.varint();
+    else if (tag === writerTag) writer = reader.varint();
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.
@@ -194,6 +205,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   if (reservation !== 0) command.reservation = reservation;
   if (mirror !== undefined) command.mirror = mirror;
   if (follows !== 0) command.follows = follows;
+  if (writer !== undefined) command.writer = writer;
   return command;
 }
 

@@ -1,7 +1,7 @@
 """An atomic write, an enqueue and the commit of a transaction take the first of three ways that is open:
 
 1. Straight to the leader, if all keys are in one shard. The session deduplicates it, as for a put.
-2. Through a gateway with a ticket. The gateway coordinates the shards, and gives turns to contended writers.
+2. Through a gateway with a ticket. The gateway coordinates the shards.
 3. Through a gateway with an idempotency record. This is for large writes and older clusters, and for invalid
    writes, whose errors the gateway reports.
 """
@@ -35,9 +35,7 @@ class Commit:
         """Returns None if the write must take the third way. No attempt is then applied, now or later."""
         if not self._plan():
             return None
-        response = None
-        if self._write.is_transaction or not any(self._gateway.contention.has(one.key) for one in self._checks):
-            response = await self._send_to_leader(deadline)
+        response = await self._send_to_leader(deadline)
         if response is None and self._mutations:
             response = await self._send_with_ticket(deadline)
         if response is None or response.applied:
@@ -77,7 +75,8 @@ class Commit:
         return True
 
     async def _send_to_leader(self, deadline: float) -> pb.WriteResponse | None:
-        command = WriteCommand()
+        # The retry of a transaction runs at a gateway, so it could not use a retry hold.
+        command = WriteCommand(writer=0 if self._write.is_transaction else None)
         for mutation in self._mutations:
             _add_mutation(command, mutation)
         for check in self._checks:

@@ -1,4 +1,4 @@
-"""The keys whose checked writes and transactions go through a gateway, which queues them fairly."""
+"""The keys whose transactions go through a gateway, which queues them fairly."""
 
 import asyncio
 from collections.abc import Iterable, Sequence

@@ -42,7 +42,7 @@ LOCAL_READS_MAX = 64
 # This many updates of a key take turns in the client, and wait at most this long.
 LOCAL_UPDATES_MAX = 2
 LOCAL_UPDATE_WAIT_MAX = 0.25
-# A key counts as contended for longer than a gateway remembers the loss of a writer.
+# A key counts as contended for longer than a leader remembers the loss of a writer.
 CONTENDED_FOR = 2.0
 CONTENDED_KEYS_MAX = 4096
 # Without a session for tickets, a commit uses an idempotency record after this time.

@@ -22,6 +22,8 @@ export interface CommitRequest {
   readonly after?: number | undefined;
   /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), if it has one. */
   readonly reservation?: number | undefined;
+  /** The writer whose retry hold the commit may use. By default, it wants none. */
+  readonly writerId?: number;
   /** See WriteCommand. */
   readonly mirror?: Buffer | undefined;
   readonly ticket?: Ticket | undefined;
@@ -48,7 +50,8 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
     ...checks.map(({ key }) => toBatchItem(core, key, null)),
   ];
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
-  const conditions = { checks, report, after, reservation, mirror: request.mirror, ticket: request.ticket };
+  const writer = checks.length === 0 ? undefined : (request.writerId ?? 0);
+  const conditions = { checks, report, after, reservation, writer, mirror: request.mirror, ticket: request.ticket };
   const isLarge = isLargeCommit(request);
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 

@@ -291,7 +291,7 @@ export class CommitAttempt {
    * Without a step, the part is an ordinary write. Rejects with a SkerryError.
    */
   #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep | null): Promise<WriteResult> {
-    const { report, reservation, mirror } = this.#content;
+    const { report, reservation, writer, mirror } = this.#content;
     const ticket = step === null || step.$case === 'commit' ? this.#content.ticket : undefined;
     const [key = this.#write.key, ...moreKeys] = keys;
     return new Promise((resolve, reject) => {
@@ -299,6 +299,7 @@ export class CommitAttempt {
         checks: part?.checks ?? [],
         report,
         reservation,
+        writer,
         mirror,
         ticket,
         ...(step === null ? {} : { transaction: encodeStep(step) }),

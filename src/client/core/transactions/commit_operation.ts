@@ -32,7 +32,7 @@ export class CommitOperation extends SuspendableWrite {
     this.#port = port;
     this.#extras = extras;
     const { ticket } = conditions;
-    // Calls of the gateway have no order, and the primary takes no lock, so its writes need not wait in line.
+    // The ticket's key needs no key queue: gateway calls are unordered, and that key is never locked.
     if (ticket !== undefined) this.queueEntry.unorderedKey = port.encodedKey(ticket.key);
   }
 
@@ -51,17 +51,8 @@ export class CommitOperation extends SuspendableWrite {
 
   override onSuspended(groups: KeyGroups, router: SuspendingRouter): void {
     if (this.#coordinator === null) {
-      const { checks = [], report = false, after = 0, reservation = 0, mirror, ticket } = this.conditions;
-      const content = {
-        mutations: this.mutations,
-        checks,
-        report,
-        after,
-        reservation,
-        mirror,
-        ticket,
-        ...this.#extras,
-      };
+      const defaults = { checks: [], report: false, after: 0, reservation: 0 };
+      const content = { ...defaults, ...this.conditions, ...this.#extras, mutations: this.mutations };
       this.#coordinator = new Coordinator(this.#port, router, this, content);
     }
     void this.#coordinator.attempt(groups);

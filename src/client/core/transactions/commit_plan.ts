@@ -51,6 +51,7 @@ export interface WriteContent extends CommitExtras {
   readonly after: number;
   /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), or 0 if it has none. */
   readonly reservation: number;
+  readonly writer?: number | undefined;
   /** See WriteCommand. A shard stores the record only at the commit point. */
   readonly mirror?: Buffer | undefined;
   readonly ticket?: Ticket | undefined;

@@ -7,7 +7,7 @@ import { localQueueCheckMs, localHoldMsMax, waitingForKeyMin, waitingTransaction
 import { LoadShedder } from '../load/load_shedder.js';
 import type { BatchContext } from '../router/batch.js';
 
-/** The transactions that wait for one key. Each key is shed by itself, so that a hot one harms no other. */
+/** The transactions that wait for one key. Load is shed per key, so a hot key affects no other key. */
 interface KeyLoad {
   readonly name: string;
   readonly shedder: LoadShedder;

@@ -1,7 +1,7 @@
 import { coarsenFootprint, type Footprint, type FootprintRange } from '../../../model/footprint.js';
 import { reservationMs, reservedKeysMax } from '../../../base/limits.js';
 import type { TimerHandle } from '../../../base/runtime.js';
-import { ReserveStep, type TransactionId } from '../../../gen/skerry/v1/kv.js';
+import { type Loss, ReserveStep, type TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { SkerryError } from '../../errors.js';
 import { reservationRenewalMs } from '../../limits.js';
 import { sendStep, type TransactionPort } from './steps.js';
@@ -14,10 +14,6 @@ interface ReservationOptions {
   readonly isRenewed: boolean;
   /** If true and the footprint is one key, the leader may send its row with the grant. */
   readonly returnRow?: boolean;
-  /** If true, the leaders do not delay any write of this client to the reserved keys. */
-  readonly admitsSession?: boolean;
-  /** If set, other clients can borrow the reservation for this writer. */
-  readonly writerId?: number | undefined;
 }
 
 /** The part of a footprint that is in one shard. */
@@ -45,8 +41,6 @@ export class Reservation {
   /** True if the footprint is a single key. */
   readonly isForOneKey: boolean;
   #row: { readonly encodedKey: Buffer; readonly row: DecodedRow } | undefined;
-  /** The writer under which the leaders find a borrowed reservation, or 0. */
-  #borrowedBy = 0;
   #granted = 0;
   #timer: TimerHandle | null = null;
 
@@ -78,31 +72,6 @@ export class Reservation {
     }
   }
 
-  /**
-   * Returns the reservation that some client holds for a writer, and its age, or null if there is none.
-   * Releasing the result ends that reservation.
-   * @throws SkerryError
-   */
-  static async borrow(
-    port: TransactionPort,
-    footprint: Footprint,
-    writerId: number,
-    { deadlineMs, signal }: Pick<ReservationOptions, 'deadlineMs' | 'signal'>,
-  ): Promise<{ readonly reservation: Reservation; readonly ageMs: number } | null> {
-    const parts = splitByShard(port, footprint);
-    // The last shard is granted last.
-    const last = parts.at(-1);
-    if (port.sessionId === 0 || last === undefined) return null;
-    const reservation = new Reservation(port, footprint);
-    const writes = Array.from(last.footprint.writes, toBytes);
-    const value = ReserveStep.create({ id: reservation.#id, renew: true, writer: writerId, writes });
-    const { revision } = await sendStep(port, last.routingKey, { $case: 'reserve', value }, deadlineMs, signal);
-    if (revision === 0) return null;
-    reservation.#borrowedBy = writerId;
-    reservation.#contactedKeys.push(...parts.map(({ routingKey }) => routingKey));
-    return { reservation, ageMs: revision - 1 };
-  }
-
   /** The number that the transaction's writes carry, so that the leaders do not delay them. */
   get number(): number {
     return this.#id.number;
@@ -115,7 +84,7 @@ export class Reservation {
     return row;
   }
 
-  /** Ends a reservation that its leaders no longer have. */
+  /** Ends the reservation without a request, because the leader has ended it with the commit. */
   forget(): void {
     this.#contactedKeys.length = 0;
     this.release();
@@ -123,13 +92,7 @@ export class Reservation {
 
   release(): void {
     this.#timer?.cancel();
-    for (const routingKey of this.#contactedKeys.splice(0)) void this.#notify(routingKey, 'release');
-  }
-
-  /** Like release(). Resolves with false if a borrower has ended the reservation, or a leader has lost it. */
-  async reclaim(): Promise<boolean> {
-    const wereHeld = await Promise.all(this.#contactedKeys.splice(0).map((key) => this.#notify(key, 'release')));
-    return !wereHeld.includes(false);
+    for (const routingKey of this.#contactedKeys.splice(0)) this.#notify(routingKey, 'release');
   }
 
   async #reserve({ routingKey, footprint }: ShardFootprint, options: ReservationOptions): Promise<void> {
@@ -138,8 +101,6 @@ export class Reservation {
     const value = ReserveStep.create({
       id: this.#id,
       returnRow: options.returnRow === true && this.isForOneKey,
-      writer: options.writerId ?? 0,
-      admitsSession: options.admitsSession === true,
       reads: Array.from(reads, toBytes),
       writes: Array.from(writes, toBytes),
       ranges: ranges.map(({ start, end, prefix }) => ({
@@ -156,23 +117,41 @@ export class Reservation {
     const { runtime } = this.#port;
     this.#timer ??= runtime.every(reservationRenewalMs, () => {
       if (runtime.nowMs() >= deadlineMs) this.release();
-      for (const key of this.#contactedKeys.slice(0, this.#granted)) void this.#notify(key, 'renew');
+      for (const key of this.#contactedKeys.slice(0, this.#granted)) this.#notify(key, 'renew');
     });
   }
 
-  /**
-   * Resolves with whether the leader had the reservation. If the request fails, the reservation expires at
-   * the leader, which is harmless.
-   */
-  #notify(routingKey: Buffer, action: 'renew' | 'release'): Promise<boolean> {
-    const borrowed = this.#borrowedBy === 0 ? {} : { writer: this.#borrowedBy, writes: [routingKey] };
-    const value = ReserveStep.create({ id: this.#id, [action]: true, ...borrowed });
+  /** If the request fails, the reservation expires at the leader, which is harmless. */
+  #notify(routingKey: Buffer, action: 'renew' | 'release'): void {
+    const value = ReserveStep.create({ id: this.#id, [action]: true });
     const deadlineMs = this.#port.runtime.nowMs() + reservationMs;
-    return sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs).then(
-      ({ applied }) => applied,
-      () => true,
-    );
+    sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs).catch(() => undefined);
   }
+}
+
+/**
+ * Reports a failed checked write, and returns whether its keys are now held for the writer. The first shard
+ * decides that, and the others follow in key order.
+ * @throws SkerryError
+ */
+export async function reportLoss(
+  port: TransactionPort,
+  checked: Footprint,
+  loss: Loss,
+  { deadlineMs, signal }: Pick<ReservationOptions, 'deadlineMs' | 'signal'>,
+): Promise<boolean> {
+  if (port.sessionId === 0 || loss.writer === 0) return false;
+  for (const [at, { routingKey, footprint }] of splitByShard(port, checked).entries()) {
+    const value = ReserveStep.create({
+      id: port.newTransactionId(),
+      release: true,
+      writes: Array.from(footprint.writes, toBytes),
+      loss: at === 0 ? loss : { ...loss, revision: 0 },
+    });
+    const { applied } = await sendStep(port, routingKey, { $case: 'reserve', value }, deadlineMs, signal);
+    if (!applied) return at > 0;
+  }
+  return true;
 }
 
 /** Returns the parts in key order, according to the route cache. */

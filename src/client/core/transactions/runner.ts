@@ -21,7 +21,7 @@ import { contentionError, LocalQueue } from './local_queue.js';
 import type { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
-import { type CheckedWrite, RetryTurns, type RetryTurn } from './retry_turns.js';
+import { type CheckedWrite, CheckedWrites } from './retry_turns.js';
 import { type CallbackHistory, RunningCallbacks } from './running_callbacks.js';
 import type { BufferedMutation } from './write_buffer.js';
 
@@ -62,8 +62,10 @@ interface Progress extends CallbackHistory {
   footprint: Footprint | null;
   claim: Claim | null;
   reservation: Reservation | null;
-  /** While the transaction runs in its writer's turn, it needs no claim or reservation of its own. */
-  turn: RetryTurn | null;
+  /** The writer whose retry hold the commit may use, or 0. */
+  readonly writerId: number;
+  /** The attempts that are left to run under that hold, without a claim or a reservation of their own. */
+  heldAttempts: number;
   /** The number of attempts that failed although they had a local claim from their start. */
   remoteConflicts: number;
   /** The lane of its requests while it has no reservation. */
@@ -84,7 +86,7 @@ interface Progress extends CallbackHistory {
  */
 export class TransactionRunner {
   readonly core: ClientCore;
-  readonly turns: RetryTurns;
+  readonly checkedWrites: CheckedWrites;
   readonly #local: LocalQueue;
   readonly #callbacks: RunningCallbacks;
   readonly #policy: ContentionPolicy | null;
@@ -92,19 +94,21 @@ export class TransactionRunner {
   constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime, core.shedsLoad);
-    this.turns = new RetryTurns(core, this.#local);
     this.#callbacks = new RunningCallbacks(core.runtime);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
+    this.checkedWrites = new CheckedWrites(core, this.#policy);
   }
 
   run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
     const { checked, context } = request;
-    if (checked === undefined) return this.#run(request, null);
+    if (checked === undefined) return this.#run(request, 0, false);
     const listFailed = ({ value }: Committed<T>): readonly number[] => checked.listFailed(value);
-    return this.turns.run({ ...checked, listFailed }, context, (turn) => this.#run(request, turn));
+    return this.checkedWrites.run({ ...checked, listFailed }, context, (writerId, mayHaveHold) =>
+      this.#run(request, writerId, mayHaveHold),
+    );
   }
 
-  async #run<T>(request: TransactionRequest<T>, turn: RetryTurn | null): Promise<Committed<T>> {
+  async #run<T>(request: TransactionRequest<T>, writerId: number, mayHaveHold: boolean): Promise<Committed<T>> {
     const { runtime } = this.core;
     const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
     const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
@@ -112,7 +116,8 @@ export class TransactionRunner {
       footprint,
       claim: null,
       reservation: null,
-      turn,
+      writerId,
+      heldAttempts: mayHaveHold ? limits.conflictsWithoutBackoffMax : 0,
       remoteConflicts: 0,
       lane: 'queued',
       counts: [],
@@ -121,11 +126,11 @@ export class TransactionRunner {
     this.checkWrite(request.keys, (key) => key);
     try {
       for (;;) {
-        if (progress.turn?.timer === null) progress.turn = null;
-        if (progress.turn === null) await this.#waitForKeys(progress, request);
+        const isHeld = progress.heldAttempts > 0;
+        if (!isHeld) await this.#waitForKeys(progress, request);
         const hadClaim = progress.claim !== null;
-        // The writes that wait for a reservation may fill the client's queues.
-        const lane = (progress.turn ?? progress).reservation === null ? progress.lane : 'direct';
+        // The writes that wait for this transaction's keys may fill the client's queues, so it skips those.
+        const lane = isHeld || progress.reservation !== null ? 'direct' : progress.lane;
         const context: BatchContext = { ...request.context, lane };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const beganMs = runtime.nowMs();
@@ -135,6 +140,7 @@ export class TransactionRunner {
         const committed = await this.#attempt(transaction, progress, request, context);
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
+        if (isHeld) progress.heldAttempts--;
         if (transaction.reads.lane === 'continued') progress.lane = 'continued';
         if (counts.some(({ hasChanged }) => hasChanged)) {
           // The count changed before this transaction had its claim, so it keeps the claim and counts again.
@@ -159,7 +165,6 @@ export class TransactionRunner {
 
   close(message?: string): void {
     this.#local.close(message);
-    this.turns.close();
     this.#callbacks.close(message);
   }
 
@@ -192,7 +197,7 @@ export class TransactionRunner {
   ): Promise<Committed<T> | null> {
     const { body, allowUnlockedRanges, checked } = request;
     const { reads, requirements } = transaction;
-    const reservation = (progress.turn ?? progress).reservation?.number;
+    const reservation = progress.reservation?.number;
     const commit = (write: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
       const { mutations = [], checks = reads.checks(), report, after, ticket } = write;
       const merged = {
@@ -203,6 +208,7 @@ export class TransactionRunner {
         ticket,
         ranges: reads.ranges,
         reservation,
+        writerId: progress.writerId,
         allowUnlockedRanges,
       };
       context.lane = reads.lane;
@@ -233,7 +239,7 @@ export class TransactionRunner {
       return (await validate()) ? { value, revision: 0, findings: [] } : null;
     }
     this.checkWrite(mutations, ({ key }) => key);
-    const hasWaited = progress.footprint !== null || progress.turn !== null;
+    const hasWaited = progress.footprint !== null || progress.heldAttempts > 0;
     if (!hasWaited && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
     const { applied, revision, findings, failedChecks } = await commit({
@@ -267,11 +273,11 @@ export class TransactionRunner {
   }
 
   /** Fetches the keys of the last attempt together, which shortens the time for which others must wait. */
-  async #prefetch({ reads }: TransactionAttempt, { footprint, reservation, turn }: Progress): Promise<void> {
+  async #prefetch({ reads }: TransactionAttempt, { footprint, reservation, heldAttempts }: Progress): Promise<void> {
     if (footprint === null || footprint.reads.size > limits.prefetchedKeysMax) return;
     for (const name of footprint.reads) {
       const known = this.#policy?.takeRow(name);
-      if (known !== undefined && reservation === null && turn === null) reads.assume(known.key, known.row);
+      if (known !== undefined && reservation === null && heldAttempts === 0) reads.assume(known.key, known.row);
     }
     const { partitioning } = this.core.keyspace;
     const granted = reservation?.takeRow();

@@ -342,6 +342,12 @@ export interface WriteCommand {
    * outcome of that one, so the two may have different keys. It needs cluster version 11.
    */
   follows?: number | undefined;
+  /**
+   * The writer whose retry hold this write may use, and whose losses the client reports (see Loss). 0 means that
+   * no hold is wanted, as for a transaction. If it is absent, the session is the writer, and the leader may delay
+   * the response to a failed check until it holds the keys. It has no effect on how the write is applied.
+   */
+  writer?: number | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/internals/protocol.md. */
@@ -503,18 +509,22 @@ export interface ReserveStep {
   release: boolean;
   /** If true and there is exactly one key in `reads`, the result's `current` may contain its row (see ValueResult). */
   returnRow: boolean;
-  /**
-   * If true, the leader does not delay the session's own writes to the keys in `writes` once it has granted the
-   * reservation. A client sends its writes to a key in order, so a delayed one would block the one that it awaits.
-   */
+  /** Sent by clients of 0.4.0. It is equivalent to a `loss` of the session with revision 0. */
   admitsSession: boolean;
-  /**
-   * If not 0, it identifies the caller of the gateway for whose retry the keys are reserved. That retry may reach
-   * another store. With `renew` or `release`, the step refers to the granted reservation of this writer that has
-   * one of the keys in `writes`, and `renew` does not extend it. The result's `revision` is then its age in
-   * milliseconds plus 1, or 0 if there is none.
-   */
+  /** Sent by gateways of 0.4.0. If it is not 0, the step has no effect. */
   writer: number;
+  /**
+   * Reports a loss on the keys in `writes` instead of reserving them. The result's `applied` is true if the leader
+   * now holds them for the writer. Set `release` too, so that earlier releases reserve nothing.
+   */
+  loss?: Loss | undefined;
+}
+
+/** Loss describes a checked write that has failed. */
+export interface Loss {
+  writer: number;
+  /** The highest revision that the write has checked, or 0 if another shard has already granted a hold. */
+  revision: number;
 }
 
 /** KeyLocks holds the locks and commit records of one key. It is stored in a row separate from the entry. */
@@ -2838,6 +2848,7 @@ function createBaseWriteCommand(): WriteCommand {
     shardVersion: undefined,
     mirror: undefined,
     follows: undefined,
+    writer: undefined,
   };
 }
 
@@ -2894,6 +2905,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.follows !== undefined) {
       writer.uint32(128).uint64(message.follows);
+    }
+    if (message.writer !== undefined) {
+      writer.uint32(136).uint64(message.writer);
     }
     return writer;
   },
@@ -3049,6 +3063,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.follows = longToNumber(reader.uint64());
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.writer = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3085,6 +3107,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.shardVersion = object.shardVersion ?? undefined;
     message.mirror = object.mirror ?? undefined;
     message.follows = object.follows ?? undefined;
+    message.writer = object.writer ?? undefined;
     return message;
   },
 };
@@ -4187,6 +4210,7 @@ function createBaseReserveStep(): ReserveStep {
     returnRow: false,
     admitsSession: false,
     writer: 0,
+    loss: undefined,
   };
 }
 
@@ -4218,6 +4242,9 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     }
     if (message.writer !== 0) {
       writer.uint32(72).uint32(message.writer);
+    }
+    if (message.loss !== undefined) {
+      Loss.encode(message.loss, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -4307,6 +4334,14 @@ export const ReserveStep: MessageFns<ReserveStep> = {
             message.writer = reader.uint32();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.loss = Loss.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4333,6 +4368,74 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     message.returnRow = object.returnRow ?? false;
     message.admitsSession = object.admitsSession ?? false;
     message.writer = object.writer ?? 0;
+    message.loss = object.loss !== undefined && object.loss !== null ? Loss.fromPartial(object.loss) : undefined;
+    return message;
+  },
+};
+
+function createBaseLoss(): Loss {
+  return { writer: 0, revision: 0 };
+}
+
+export const Loss: MessageFns<Loss> = {
+  encode(message: Loss, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.writer !== 0) {
+      writer.uint32(8).uint64(message.writer);
+    }
+    if (message.revision !== 0) {
+      writer.uint32(16).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Loss {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLoss();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.writer = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Loss>): Loss {
+    return Loss.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Loss>): Loss {
+    const message = createBaseLoss();
+    message.writer = object.writer ?? 0;
+    message.revision = object.revision ?? 0;
     return message;
   },
 };

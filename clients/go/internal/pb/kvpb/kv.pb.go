@@ -440,6 +440,7 @@ type WriteCommand struct {
 	ShardVersion  *uint64                `protobuf:"varint,13,opt,name=shard_version,json=shardVersion,proto3,oneof" json:"shard_version,omitempty"`
 	Mirror        []byte                 `protobuf:"bytes,14,opt,name=mirror,proto3,oneof" json:"mirror,omitempty"`
 	Follows       *uint64                `protobuf:"varint,16,opt,name=follows,proto3,oneof" json:"follows,omitempty"`
+	Writer        *uint64                `protobuf:"varint,17,opt,name=writer,proto3,oneof" json:"writer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,6 +576,13 @@ func (x *WriteCommand) GetMirror() []byte {
 func (x *WriteCommand) GetFollows() uint64 {
 	if x != nil && x.Follows != nil {
 		return *x.Follows
+	}
+	return 0
+}
+
+func (x *WriteCommand) GetWriter() uint64 {
+	if x != nil && x.Writer != nil {
+		return *x.Writer
 	}
 	return 0
 }
@@ -1236,7 +1244,7 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\aoperand\x18\x02 \x01(\fR\aoperand\"5\n" +
 	"\x05Check\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xd0\x04\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xf8\x04\n" +
 	"\fWriteCommand\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1a\n" +
@@ -1255,7 +1263,8 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\vreservation\x18\f \x01(\x04H\x02R\vreservation\x88\x01\x01\x12(\n" +
 	"\rshard_version\x18\r \x01(\x04H\x03R\fshardVersion\x88\x01\x01\x12\x1b\n" +
 	"\x06mirror\x18\x0e \x01(\fH\x04R\x06mirror\x88\x01\x01\x12\x1d\n" +
-	"\afollows\x18\x10 \x01(\x04H\x05R\afollows\x88\x01\x01B\f\n" +
+	"\afollows\x18\x10 \x01(\x04H\x05R\afollows\x88\x01\x01\x12\x1b\n" +
+	"\x06writer\x18\x11 \x01(\x04H\x06R\x06writer\x88\x01\x01B\f\n" +
 	"\n" +
 	"_is_recentB\f\n" +
 	"\n" +
@@ -1264,7 +1273,8 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x0e_shard_versionB\t\n" +
 	"\a_mirrorB\n" +
 	"\n" +
-	"\b_follows\"t\n" +
+	"\b_followsB\t\n" +
+	"\a_writer\"t\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x18\n" +
 	"\acounter\x18\x02 \x01(\fR\acounter\x12'\n" +

@@ -691,6 +691,14 @@ class LockRangesStep(_message.Message):
     ranges: _containers.RepeatedCompositeFieldContainer[EncodedRange]
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., clock: _Optional[int] = ..., lifetime_ms: _Optional[int] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ...) -> None: ...
 
+class Loss(_message.Message):
+    __slots__ = ("writer", "revision")
+    WRITER_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    writer: int
+    revision: int
+    def __init__(self, writer: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
 class MemberAddress(_message.Message):
     __slots__ = ("member_id", "address")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -1018,7 +1026,7 @@ class RequestHeader(_message.Message):
     def __init__(self, cluster_id: _Optional[int] = ..., shard_id: _Optional[int] = ..., epoch: _Optional[_Union[Epoch, _Mapping]] = ..., keyspace_id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., allow_forward: _Optional[bool] = ..., session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., store_id: _Optional[int] = ..., max_staleness_ms: _Optional[int] = ...) -> None: ...
 
 class ReserveStep(_message.Message):
-    __slots__ = ("id", "reads", "ranges", "writes", "renew", "release", "return_row", "admits_session", "writer")
+    __slots__ = ("id", "reads", "ranges", "writes", "renew", "release", "return_row", "admits_session", "writer", "loss")
     ID_FIELD_NUMBER: _ClassVar[int]
     READS_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
@@ -1028,6 +1036,7 @@ class ReserveStep(_message.Message):
     RETURN_ROW_FIELD_NUMBER: _ClassVar[int]
     ADMITS_SESSION_FIELD_NUMBER: _ClassVar[int]
     WRITER_FIELD_NUMBER: _ClassVar[int]
+    LOSS_FIELD_NUMBER: _ClassVar[int]
     id: TransactionId
     reads: _containers.RepeatedScalarFieldContainer[bytes]
     ranges: _containers.RepeatedCompositeFieldContainer[EncodedRange]
@@ -1037,7 +1046,8 @@ class ReserveStep(_message.Message):
     return_row: bool
     admits_session: bool
     writer: int
-    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ..., admits_session: _Optional[bool] = ..., writer: _Optional[int] = ...) -> None: ...
+    loss: Loss
+    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ..., admits_session: _Optional[bool] = ..., writer: _Optional[int] = ..., loss: _Optional[_Union[Loss, _Mapping]] = ...) -> None: ...
 
 class RowsResult(_message.Message):
     __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp")
@@ -1346,7 +1356,7 @@ class WatchResult(_message.Message):
     def __init__(self, changes: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., since_revision: _Optional[int] = ...) -> None: ...
 
 class WriteCommand(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows")
+    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows", "writer")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
@@ -1363,6 +1373,7 @@ class WriteCommand(_message.Message):
     SHARD_VERSION_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
     FOLLOWS_FIELD_NUMBER: _ClassVar[int]
+    WRITER_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
@@ -1379,7 +1390,8 @@ class WriteCommand(_message.Message):
     shard_version: int
     mirror: bytes
     follows: int
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ...) -> None: ...
+    writer: int
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ..., writer: _Optional[int] = ...) -> None: ...
 
 class WriteResult(_message.Message):
     __slots__ = ("applied", "current", "revision", "failed_checks", "findings", "locked_keys", "following_revisions", "resume_key", "was_unseen")

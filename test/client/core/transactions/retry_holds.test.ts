@@ -2,10 +2,10 @@ import { Metadata } from '@grpc/grpc-js';
 import t, { type Test } from 'tap';
 import { unrestricted } from '../../../../src/access/authenticator.js';
 import { must } from '../../../../src/base/assert.js';
+import { retryHoldMs, retryHoldMsMax } from '../../../../src/base/limits.js';
 import { silentLogger } from '../../../../src/base/logger.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
 import { revisionNumber } from '../../../../src/client/kv/entry.js';
-import { turnHoldMs, turnHoldMsMax } from '../../../../src/client/limits.js';
 import { GatewayCall } from '../../../../src/frontends/gateway/gateway_call.js';
 import { KeyspacePool } from '../../../../src/frontends/gateway/keyspace_pool.js';
 import { write } from '../../../../src/frontends/gateway/writes.js';
@@ -51,9 +51,38 @@ function checking(client: Kv<number>, { thinkMs = 0, alsoSets = '' } = {}): Atte
   };
 }
 
+/** The leader counts these losses without a report, as it does for Go, Python and released clients. */
+function swapping(client: Kv<number>): Attempt {
+  return async (key) => {
+    const old = await client.raw.get(key);
+    return (await client.raw.compareAndSwap(key, old, String(Number(String(old ?? 0)) + 1))).swapped;
+  };
+}
+
+const updatingRaw: Attempt = (key) =>
+  kv.raw
+    .transaction(async (tx) => {
+      const old = await tx.getEntry(key);
+      tx.add({ type: 'set', key, value: String(Number(String(old?.value ?? 0)) + 1) });
+    })
+    .then(() => true);
+
+/** These two add to a second contended key, which is in the other shard. */
+const updatingTwo: Attempt = async (key) => {
+  await kv.transaction(async (tx) => {
+    for (const name of [key, `z${key}`]) tx.set(name, ((await tx.get(name)).value ?? 0) + 1);
+  });
+  return true;
+};
+const checkingTwo: Attempt = async (key) => {
+  const atomic = other.atomic();
+  for (const entry of await other.getMany([key, `z${key}`])) atomic.check(entry).set(entry.key, (entry.value ?? 0) + 1);
+  return (await atomic.commit()).ok;
+};
+
 let lastWrite = 0;
 
-/** Reads directly and writes through the gateway as the Go and Python clients do under contention. */
+/** Reads directly and writes through the gateway as the Go and Python clients do across shards. */
 function throughGateway(reader: Kv<number>, peer: 'go' | 'python', hasTickets = false): Attempt {
   const grpc = {
     metadata: new Metadata(),
@@ -93,7 +122,7 @@ async function compete(t: Test, services: readonly Attempt[], commits: number, p
       return inTime;
     }),
   );
-  t.equal((await kv.get(key)).value, total, 'no update is lost');
+  t.equal(Number(String(await kv.raw.get(key))), total, 'no update is lost');
   return counts;
 }
 
@@ -109,6 +138,8 @@ const cases: readonly (readonly [string, readonly Attempt[], string?])[] = [
   ],
   ['atomic() and update() in one client', [updating(kv), checking(kv)]],
   ['atomic() across shards and update()', [updating(kv), checking(other, { alsoSets: 'z' })]],
+  ['atomic() and a transaction on two keys in two shards', [updatingTwo, checkingTwo]],
+  ['compareAndSwap() in two clients and a transaction', [updatingRaw, swapping(other), swapping(third)]],
   ['a fast and a slower checked writer', [checking(kv), checking(other, { thinkMs: 3 })]],
   ['atomic() and the gateway, in the shard of its records', [checking(kv), throughGateway(other, 'go')], 'n'],
 ];
@@ -120,7 +151,7 @@ for (const [name, services, prefix] of cases.slice(0, hasAllRounds ? undefined :
   });
 }
 
-/** Keeps updating a key while `main` runs, and returns how long the updates waited for turns. */
+/** Keeps updating a key while `main` runs, and returns how long the updates waited for holds. */
 async function measureStalls(key: string, main: () => Promise<unknown>): Promise<number> {
   let isOver = false;
   let stalledMs = 0;
@@ -129,7 +160,7 @@ async function measureStalls(key: string, main: () => Promise<unknown>): Promise
       const beganMs = runtime.nowMs();
       await kv.update(key, (old) => (old ?? 0) + 1);
       const tookMs = runtime.nowMs() - beganMs;
-      if (tookMs > turnHoldMs / 2) stalledMs += tookMs;
+      if (tookMs > retryHoldMs / 2) stalledMs += tookMs;
       await world.pass(10);
     }
   };
@@ -153,7 +184,7 @@ t.test('writers that fail once, repeat one check or require absence delay no upd
 
 if (hasAllRounds) {
   t.test('a writer that keeps losing and never retries in time costs others a small share', async (t) => {
-    const pauseMs = turnHoldMsMax + 100;
+    const pauseMs = retryHoldMsMax + 100;
     const rounds = 10;
     const lose = async (): Promise<void> => {
       for (let round = 0; round < rounds; round++) t.notOk(await checking(other, { thinkMs: pauseMs })('c'));
@@ -162,16 +193,16 @@ if (hasAllRounds) {
     t.ok(stalledMs > 0 && stalledMs < (rounds * pauseMs) / 10, `updates waited for ${stalledMs} ms`);
   });
 
-  t.test('a writer that is slower than its first turn gets a longer one', async (t) => {
+  t.test('a writer that is slower than its first hold gets a longer one', async (t) => {
     let attempts = 1;
     const win = async (): Promise<void> => {
-      while (attempts < 10 && !(await checking(other, { thinkMs: 1.5 * turnHoldMs })('d'))) attempts++;
+      while (attempts < 10 && !(await checking(other, { thinkMs: 1.5 * retryHoldMs })('d'))) attempts++;
     };
     await world.resolve(measureStalls('d', win));
     t.ok(attempts < 10, `${attempts} attempts`);
   });
 
-  t.test('a failed check is reported as such if its turn does not come in time', async (t) => {
+  t.test('a failed check is reported as such if its hold does not come in time', async (t) => {
     const lose = async (): Promise<void> => {
       const stale = [];
       for (let round = 0; round < 3; round++) stale.push(await other.set('e', round).then(() => other.get('e')));
