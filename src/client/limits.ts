@@ -38,8 +38,8 @@ export const serviceRateHalfLifeMs = 250;
 /** An overload ends after this time without growth. */
 export const overloadGapMs = 1_000;
 /**
- * The refusals of one turn of the event loop that get an error object of their own. The others share the last
- * one, because creating it would be most of the cost of a refusal.
+ * The refusals of one iteration of the event loop that get an error object of their own. The others share the
+ * last one, because creating it would be most of the cost of a refusal.
  */
 export const refusalErrorsMax = 16;
 
@@ -240,8 +240,10 @@ export const watchPageRows = 500;
  * shows the size of the rows.
  */
 export const meteredPage: { readonly firstRows: number; readonly bytes: number } = { firstRows: 8, bytes: 512 * 1024 };
-/** The parts of a watch that open in one turn of the event loop. All at once would stall it for seconds. */
-export const watchOpensPerTurnMax = 256;
+/**
+ * The parts of a watch that open in one iteration of the event loop. All at once would stall it for seconds.
+ */
+export const watchOpensPerIterationMax = 256;
 export const watchKeysMax = 65_536;
 /** The minimum TTL of a lease. A shorter lease would expire during every Raft election. */
 export const leaseTtlMsMin = 1_000;

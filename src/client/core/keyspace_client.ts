@@ -256,11 +256,6 @@ export class KeyspaceClient {
     return this.#calls.invoke(transactionCall, body, options as TransactionCallOptions) as Promise<Committed<T>>;
   }
 
-  /** Whether keys are held for the next checked write of this writer (transactions/retry_turns.ts). */
-  hasTurn(writer: string): boolean {
-    return this.#calls.transactions.checkedWrites.hasHold(writer);
-  }
-
   /** Returns the cached shards, between which there may be gaps. */
   shards(): readonly KnownShard[] {
     return this.#core.shards();

@@ -7,15 +7,14 @@ import type { WriteRequest } from './raw_types.js';
 import type { BatchContext } from './router/batch.js';
 import { isTicketExpired, type Ticket } from './router/ticket.js';
 import { commitAtomically, type CommitRequest, isLargeCommit } from './transactions/commit.js';
-import type { CheckedWrite } from './transactions/retry_turns.js';
-import { listFailedChecks, parseWrite } from './write_calls.js';
+import { parseWrite } from './write_calls.js';
 
 /** The calls that the gateway makes with the ticket of a caller (router/ticket.ts). */
 
 export interface Ticketed {
   readonly ticket: Ticket;
-  /** Set if the caller should get a retry hold when its checks keep failing. */
-  readonly writer: Pick<CheckedWrite<never>, 'writer' | 'writerId'> | null;
+  /** Identifies a caller that should get a retry hold when its checks keep failing. Otherwise it is 0. */
+  readonly writerId: number;
 }
 
 export const ticketWriteCall: Call<
@@ -27,21 +26,17 @@ export const ticketWriteCall: Call<
   optionNames: writeOptionNames,
   isRefusable: true,
   parse: (request) => {
-    const parsed = { ...parseWrite(request), ticket: request.ticket, writer: request.writer };
+    const parsed = { ...parseWrite(request), ticket: request.ticket, writerId: request.writerId };
     if (!isLargeCommit(parsed)) return parsed;
     const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
     throw invalidArgument('ticket', 'BATCH_TOO_LARGE', `a ticket allows ${limit}: use an idempotency key`);
   },
   run: async ({ core, transactions }, request, options) => {
     const context = toBatchContext(core, options);
-    const { writer, checks } = request;
-    if (writer === null) return commitOnce(context, request);
-    return transactions.checkedWrites.run(
-      { ...writer, checks, listFailed: listFailedChecks },
-      context,
-      (writerId, mayHaveHold) =>
-        commitOnce(mayHaveHold ? { ...context, lane: 'direct' } : context, { ...request, writerId }),
-    );
+    const { writerId, checks } = request;
+    if (writerId === 0) return commitOnce(context, request);
+    if (transactions.mayHaveHold(checks)) context.lane = 'direct';
+    return transactions.commitChecked(context, request, () => commitOnce(context, request));
   },
 };
 

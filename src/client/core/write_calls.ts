@@ -15,12 +15,12 @@ import { invalidArgument } from '../errors.js';
 import { atomicBatchKeysMax, batchKeysMax } from '../limits.js';
 import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from './mutations.js';
 import type { SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
-import { type BatchContext, batchWrite, toBatchItem } from './router/batch.js';
+import { batchWrite, toBatchItem } from './router/batch.js';
 import { type Lane, noKeys, WriteOperation } from './router/operation.js';
 import { listKeys, nameWrite, type TracedOperationName } from './tracing.js';
 import { commitAtomically, type CommitRequest } from './transactions/commit.js';
 import { atomicWrite } from './transactions/commit_operation.js';
-import { type Call, type CallTarget, toBatchContext, toOperationInit } from './call.js';
+import { type Call, toBatchContext, toOperationInit } from './call.js';
 
 /** The calls that write without reading first. KeyspaceClient has a method for each. */
 
@@ -118,27 +118,12 @@ function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CommitRe
       const context = toBatchContext(target.core, options, lane);
       const isChecked = lane === 'queued' && request.checks.length > 0 && request.mutations.length > 0;
       const { applied, revision, findings, failedChecks } = await (isChecked
-        ? commitChecked(target, context, request)
+        ? target.transactions.commitChecked(context, request)
         : commitAtomically(context, request));
       if (applied) return { ok: true, revision, findings };
       return { ok: false, conflicts: failedChecks.flatMap((at) => request.checks[at]?.key ?? []) };
     },
   };
-}
-
-function commitChecked(
-  { transactions }: CallTarget,
-  context: BatchContext,
-  request: CommitRequest,
-): Promise<WriteResult> {
-  const write = { checks: request.checks, listFailed: listFailedChecks };
-  return transactions.checkedWrites.run(write, context, (writerId) =>
-    commitAtomically(context, { ...request, writerId }),
-  );
-}
-
-export function listFailedChecks({ failedChecks }: WriteResult): readonly number[] {
-  return failedChecks;
 }
 
 export function parseWrite(request: WriteRequest): CommitRequest {

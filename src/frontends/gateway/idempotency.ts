@@ -61,7 +61,8 @@ export async function writeOnce(
     ...failedChecks,
     ...lostLocks.map((at) => request.checks.length + at),
   ];
-  const checked = plan.checks.length === 0 ? undefined : { ...toWriter(call), checks: plan.checks, listFailed };
+  const checked =
+    plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), checks: plan.checks, listFailed };
   const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true, checked };
   const { value: response, revision } = await client.transaction(body, options);
   return response.applied && response.revision === 0 ? { ...response, revision } : response;
@@ -155,9 +156,8 @@ export async function resolveTransaction(
   return (await client.transaction(body, { ...call.operationOptions(), isIndependent: true })).value;
 }
 
-export function toWriter({ origin }: GatewayCall): { readonly writer: string; readonly writerId: number } {
-  const writerId = digest(origin).readUInt32BE() || 1;
-  return { writer: `gateway ${writerId}`, writerId };
+export function toWriterId({ origin }: GatewayCall): number {
+  return digest(origin).readUInt32BE() || 1;
 }
 
 function toRecordKey(identity: readonly string[]): Buffer {

@@ -5,10 +5,10 @@ export const openKeyspacesMax: number = 1_024;
 /** The open watches, change feeds, locks, transactions and consumers of one store. */
 export const openStreamsMax: number = 100_000;
 /**
- * The calls that start in one turn of the event loop (start_queue.ts). A transaction counts as several,
+ * The calls that start in one iteration of the event loop (start_queue.ts). A transaction counts as several,
  * because it takes several times the work.
  */
-export const startsPerTurnMax = 64;
+export const startsPerIterationMax = 64;
 export const transactionWeight = 4;
 /** The calls that may wait for their start. */
 export const waitingCallsMax = 100_000;
@@ -58,7 +58,8 @@ export const regularConfirmations = { count: 3, spanShare: 0.25, gapShare: 0.5 }
 export const requestKeysMax = 10_000;
 export const readStepKeysMax = 64;
 /**
- * The writes in one request of a transaction, and the messages of an enqueue. They are encoded in one turn.
+ * The writes in one request of a transaction, and the messages of an enqueue. They are encoded without
+ * yielding.
  */
 export const requestWritesMax = 1_000;
 /** The keys that a transaction names in advance. Each attempt reads them in one step. */

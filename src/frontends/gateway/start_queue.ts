@@ -2,11 +2,11 @@ import { Fifo } from '../../base/fifo.js';
 import type { Runtime } from '../../base/runtime.js';
 import { LoadShedder } from '../../client/core/load/load_shedder.js';
 import { SkerryError } from '../../client/errors.js';
-import { startsPerTurnMax, waitingCallsMax } from './limits.js';
+import { startsPerIterationMax, waitingCallsMax } from './limits.js';
 
 /** A call that has arrived, and on which the gateway has done no work yet. */
 export interface ArrivedCall {
-  /** What it counts towards startsPerTurnMax. */
+  /** What it counts towards startsPerIterationMax. */
   readonly weight: number;
   readonly arrivedMs: number;
   readonly timeoutMs: number;
@@ -20,9 +20,9 @@ const fullError = new SkerryError('SERVER_BUSY', `${waitingCallsMax} calls wait 
 });
 
 /**
- * Bounds the calls and transactions that a gateway runs at a time. It starts a limited number in each turn of
- * the event loop, in the order of their arrival. The calls that have started, the renewals and the store's
- * own work are not limited, so they go first when the CPU is short.
+ * Bounds the calls and transactions that a gateway runs at a time. It starts a limited number in each
+ * iteration of the event loop, in the order of their arrival. The calls that have started, the renewals and
+ * the store's own work are not limited, so they go first when the CPU is short.
  *
  * A fixed number of slots would instead be filled by calls that use no CPU, because they wait for their
  * caller, a contended key or an unavailable shard. If the other stores are the bottleneck, the calls wait in
@@ -32,18 +32,21 @@ export class StartQueue {
   readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
   readonly #shedder: LoadShedder;
   readonly #waiting = new Fifo<ArrivedCall>();
-  /** The weight of the calls that have started in this turn. The next turn is scheduled unless it is 0. */
+  /**
+   * The weight of the calls that have started in this iteration. The next iteration is scheduled unless it is
+   * 0.
+   */
   #started = 0;
 
   constructor(runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>) {
     this.#runtime = runtime;
-    this.#shedder = new LoadShedder(runtime, startsPerTurnMax);
+    this.#shedder = new LoadShedder(runtime, startsPerIterationMax);
   }
 
   /** Calls either start() or refuse(), now or later. */
   enter(call: ArrivedCall): void {
     const { length } = this.#waiting;
-    if (length === 0 && this.#started < startsPerTurnMax) this.#start(call);
+    if (length === 0 && this.#started < startsPerIterationMax) this.#start(call);
     else if (!this.#shedder.admits(call.timeoutMs, length)) this.#shedder.refuse(call.refuse);
     else if (length < waitingCallsMax) this.#waiting.push(call);
     else {
@@ -57,16 +60,16 @@ export class StartQueue {
   }
 
   #start(call: ArrivedCall): void {
-    if (this.#started === 0) this.#runtime.nextTurn(() => this.#beginTurn());
+    if (this.#started === 0) this.#runtime.nextTurn(() => this.#beginIteration());
     this.#started += call.weight;
     this.#shedder.recordServed();
     call.start();
   }
 
-  #beginTurn(): void {
+  #beginIteration(): void {
     this.#started = 0;
     const nowMs = this.#runtime.nowMs();
-    while (this.#started < startsPerTurnMax) {
+    while (this.#started < startsPerIterationMax) {
       const call = this.#waiting.shift();
       if (call === undefined) return;
       const isDropped = this.#shedder.hasWaitedTooLong(call.timeoutMs, nowMs - call.arrivedMs, this.#waiting.length);

@@ -6,7 +6,7 @@ import { toMapKey } from '../../model/encoded_key.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { counterBytes, type WriteResult } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
-import { toWriter, writeOnce } from './idempotency.js';
+import { toWriterId, writeOnce } from './idempotency.js';
 import { isReserved, reservedKeyError, selectRange } from './key_selection.js';
 import { requestWritesMax } from './limits.js';
 import { toEnqueueMutations } from './queues.js';
@@ -36,8 +36,8 @@ export async function write(
   // A report makes the store read each entry.
   const content = { checks, mutations, report: reported.some(({ type }) => type !== 'set') };
   if (ticket !== undefined) {
-    const writer = isTransaction || checks.length === 0 ? null : toWriter(call);
-    const ticketed = { ...content, writer, ticket: acceptTicket(call, client, ticket, mutations.map(toKey)) };
+    const writerId = isTransaction || checks.length === 0 ? 0 : toWriterId(call);
+    const ticketed = { ...content, writerId, ticket: acceptTicket(call, client, ticket, mutations.map(toKey)) };
     const result = await client.writeWithTicket(ticketed, call.operationOptions());
     return result.applied ? toApplied(reported, result) : toRejection(request, result.failedChecks);
   }

@@ -336,9 +336,9 @@ export class Connection extends RedisSession {
     };
     const { queues, waiters } = this.frontend;
     const serveWaiters = (): void => command.adds && waiters.serve(command.adds(args), task.database ?? 0);
-    const isInTurn = command.access === 'read' && this.isInTurn;
-    if (isInTurn || command.readsOtherKeys?.(args) === true) {
-      this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, isInTurn, settle })));
+    const hasRetryHold = command.access === 'read' && this.hasRetryHold;
+    if (hasRetryHold || command.readsOtherKeys?.(args) === true) {
+      this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, hasRetryHold, settle })));
       serveWaiters();
       return;
     }

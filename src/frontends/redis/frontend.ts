@@ -99,8 +99,10 @@ export abstract class RedisSession implements RedisCaller {
   transaction: OpenTransaction | null = null;
   /** The revisions of the watched keys, with 0 for a key that did not exist. */
   readonly watched = new Map<string, { readonly database: number; readonly key: Buffer; readonly revision: number }>();
-  /** True if the latest EXEC has found a watched key changed. */
-  hasLostWatch = false;
+  /** The number under which the shard leaders count this connection's failed EXECs, or 0 before the first. */
+  writerId = 0;
+  /** When the retry hold for the latest EXEC ends at the latest, or null if it got none. */
+  heldUntilMs: number | null = null;
   readonly subscriptions = {
     channel: new Map<string, Buffer>(),
     pattern: new Map<string, Buffer>(),
@@ -144,14 +146,9 @@ export abstract class RedisSession implements RedisCaller {
     return channel.size + pattern.size + shard.size > 0;
   }
 
-  /** The name under which the client tracks this connection's failed EXECs. */
-  get writer(): string {
-    return `redis ${this.id}`;
-  }
-
-  /** True while keys are held for the retry of a failed EXEC. */
-  get isInTurn(): boolean {
-    return this.hasLostWatch && this.frontend.client.hasTurn(this.writer);
+  /** True while keys may be held for the retry of a failed EXEC. */
+  get hasRetryHold(): boolean {
+    return this.heldUntilMs !== null && this.frontend.runtime.nowMs() < this.heldUntilMs;
   }
 
   /** The name of the authenticated user, or `default` if there is none. */
@@ -240,7 +237,7 @@ export abstract class RedisSession implements RedisCaller {
   onKeys(
     keys: readonly Buffer[],
     run: (found: Keys) => Reply | Promise<Reply>,
-    extras: Pick<Task, 'checked' | 'isInTurn'> = {},
+    extras: Pick<Task, 'checked' | 'hasRetryHold'> = {},
   ): Promise<Reply> {
     return new Promise((settle) => {
       this.frontend.queues.submit({

@@ -3,7 +3,7 @@ import { toMapKey } from '../../model/encoded_key.js';
 import { must } from '../../base/assert.js';
 import { within } from '../../base/runtime.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
-import type { CheckedWrite } from '../../client/core/transactions/retry_turns.js';
+import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
 import type { RedisCommand } from './commands/command.js';
@@ -53,8 +53,8 @@ export interface Task extends BatchTask {
   readonly single?: SingleRow | undefined;
   /** Set for an EXEC with watched keys. */
   readonly checked?: CheckedWrite<unknown> | undefined;
-  /** True if the task skips the queues, whose tasks may be waiting for the end of its connection's turn. */
-  readonly isInTurn?: boolean;
+  /** True if the task skips the queues, whose tasks may be waiting for its connection's retry hold. */
+  readonly hasRetryHold?: boolean;
   /** Called once. */
   readonly settle: (reply: Reply) => void;
 }
@@ -88,7 +88,7 @@ export class SlotQueues {
   }
 
   submit(task: Task): void {
-    if (task.isInTurn === true) {
+    if (task.hasRetryHold === true) {
       void this.#run([task]).then(([reply = null]) => task.settle(reply));
       return;
     }

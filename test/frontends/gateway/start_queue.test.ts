@@ -2,7 +2,7 @@ import t from 'tap';
 import type { Runtime } from '../../../src/base/runtime.js';
 import { closedError, type SkerryError } from '../../../src/client/errors.js';
 import { waitingMsMax } from '../../../src/client/limits.js';
-import { startsPerTurnMax, transactionWeight, waitingCallsMax } from '../../../src/frontends/gateway/limits.js';
+import { startsPerIterationMax, transactionWeight, waitingCallsMax } from '../../../src/frontends/gateway/limits.js';
 import { StartQueue } from '../../../src/frontends/gateway/start_queue.js';
 
 const turnMs = 20;
@@ -33,9 +33,9 @@ class World {
   }
 }
 
-t.test('a burst of transactions starts in order, a few in each turn', async (t) => {
+t.test('a burst of transactions starts in order, a few in each iteration', async (t) => {
   const world = new World();
-  const perTurn = startsPerTurnMax / transactionWeight;
+  const perTurn = startsPerIterationMax / transactionWeight;
   world.arrive(400 * perTurn, transactionWeight);
   t.equal(world.started.length, perTurn);
   world.turn();
@@ -45,26 +45,29 @@ t.test('a burst of transactions starts in order, a few in each turn', async (t) 
   t.ok(world.started.every(({ number }, at) => number === at));
 });
 
-t.test('under overload, every turn starts calls that have not waited long, and the rest are refused', async (t) => {
-  const world = new World();
-  for (let turn = 0; turn < 250; turn++) {
-    if (world.nowMs === 4_000) world.started.length = 0;
-    world.arrive(3 * startsPerTurnMax);
-    world.turn();
-  }
-  t.equal(world.started.length, (1_000 / turnMs) * startsPerTurnMax);
-  t.ok(world.started.every(({ waitedMs }) => waitedMs <= waitingMsMax + 2 * turnMs));
-  t.strictSame([...new Set(world.errors.map(({ code }) => code))], ['CLIENT_OVERLOADED']);
-});
+t.test(
+  'under overload, every iteration starts calls that have not waited long, and the rest are refused',
+  async (t) => {
+    const world = new World();
+    for (let turn = 0; turn < 250; turn++) {
+      if (world.nowMs === 4_000) world.started.length = 0;
+      world.arrive(3 * startsPerIterationMax);
+      world.turn();
+    }
+    t.equal(world.started.length, (1_000 / turnMs) * startsPerIterationMax);
+    t.ok(world.started.every(({ waitedMs }) => waitedMs <= waitingMsMax + 2 * turnMs));
+    t.strictSame([...new Set(world.errors.map(({ code }) => code))], ['CLIENT_OVERLOADED']);
+  },
+);
 
 t.test('the queue is bounded, and a stopping store refuses the waiting calls', async (t) => {
   const world = new World();
-  world.arrive(startsPerTurnMax + waitingCallsMax + 1);
+  world.arrive(startsPerIterationMax + waitingCallsMax + 1);
   t.strictSame(
     world.errors.map(({ details }) => details['limit']),
     ['gateway_calls'],
   );
   world.queue.refuseAll(closedError());
   world.turn();
-  t.strictSame([world.started.length, world.errors.length], [startsPerTurnMax, waitingCallsMax + 1]);
+  t.strictSame([world.started.length, world.errors.length], [startsPerIterationMax, waitingCallsMax + 1]);
 });

@@ -100,7 +100,7 @@ furtherTest(t, 'a WATCH loop commits although other connections keep changing it
     const redis = connect();
     for (; !isOver; increments++) await redis.incr('stock');
   });
-  // Without turns this loop never ends, because an increment runs between any two of its commands.
+  // Without holds this loop never ends, because an increment runs between any two of its commands.
   for (let commits = 0; commits < 3;) {
     await watcher.watch('stock');
     const stock = Number(await watcher.get('stock'));

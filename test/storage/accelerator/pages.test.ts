@@ -99,7 +99,7 @@ void t.test('the addon leaves runs of tombstones to the reader, and rejects misu
     await assertRejects(t, table.append(none, [run]), misuse);
   const view = accelerator.openView();
   const packing = view.pack({ ...everything, tag: 1, skip: 0 });
-  // The job starts in a microtask, and cannot complete before the next turn of the event loop.
+  // The job starts in a microtask, and cannot complete before the next iteration of the event loop.
   for (let i = 0; i < 10; i++) await Promise.resolve();
   assertThrows(t, () => view.close(), misuse, 'a view in use is not closed');
   await packing;

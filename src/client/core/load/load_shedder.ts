@@ -44,7 +44,7 @@ export class LoadShedder {
   #growthMs: number | null = null;
   #calmMs = 0;
   #growthIntervals = 0;
-  /** The refusals of this turn of the event loop, and the longest timeout among those of new calls. */
+  /** The refusals of this iteration of the event loop, and the longest timeout among those of new calls. */
   #refused: Reject[] = [];
   #refusedTimeoutMs = -Infinity;
   /** While refusals are being delivered, the number of them that no call has followed yet. */
@@ -69,7 +69,8 @@ export class LoadShedder {
       this.#retriesExpected--;
       this.#dropped--;
     }
-    // The queue hardly changes during a turn, and even reading the clock would double the cost of a refusal.
+    // The queue hardly changes in an iteration, and even reading the clock would double the cost of a
+    // refusal.
     if (timeoutMs <= this.#refusedTimeoutMs) return false;
     const nowMs = this.#runtime.nowMs();
     if (nowMs - this.#lastActiveMs > limits.overloadGapMs) {

@@ -189,7 +189,7 @@ export abstract class Operation implements WireOp, WheelEntry {
 /** The fields of a write command other than its mutations and session data. */
 export type WriteConditions = Pick<
   WriteCommand,
-  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation' | 'mirror'
+  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation' | 'writer' | 'mirror'
 > & { readonly ticket?: Ticket | undefined };
 const noConditions: WriteConditions = Object.freeze({});
 

@@ -10,7 +10,7 @@ import {
 import { reservedKeysMax } from '../../../base/limits.js';
 import { sleep } from '../../../base/runtime.js';
 import type { Claim } from '../../../model/wait_queue.js';
-import type { MutationResult } from '../../../net/wire/kv_codec.js';
+import type { Check, MutationResult, WriteResult } from '../../../net/wire/kv_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import * as limits from '../../limits.js';
@@ -21,7 +21,7 @@ import { contentionError, LocalQueue } from './local_queue.js';
 import type { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
-import { type CheckedWrite, CheckedWrites } from './retry_turns.js';
+import { type CheckedWrite, runCheckedWrite, toCheckedFootprint } from './checked_write.js';
 import { type CallbackHistory, RunningCallbacks } from './running_callbacks.js';
 import type { BufferedMutation } from './write_buffer.js';
 
@@ -86,7 +86,6 @@ interface Progress extends CallbackHistory {
  */
 export class TransactionRunner {
   readonly core: ClientCore;
-  readonly checkedWrites: CheckedWrites;
   readonly #local: LocalQueue;
   readonly #callbacks: RunningCallbacks;
   readonly #policy: ContentionPolicy | null;
@@ -96,19 +95,27 @@ export class TransactionRunner {
     this.#local = new LocalQueue(core.runtime, core.shedsLoad);
     this.#callbacks = new RunningCallbacks(core.runtime);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
-    this.checkedWrites = new CheckedWrites(core, this.#policy);
   }
 
   run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
     const { checked, context } = request;
-    if (checked === undefined) return this.#run(request, 0, false);
+    if (checked === undefined) return this.#run(request, 0);
     const listFailed = ({ value }: Committed<T>): readonly number[] => checked.listFailed(value);
-    return this.checkedWrites.run({ ...checked, listFailed }, context, (writerId, mayHaveHold) =>
-      this.#run(request, writerId, mayHaveHold),
-    );
+    return runCheckedWrite(context, this.#policy, { ...checked, listFailed }, (id) => this.#run(request, id));
   }
 
-  async #run<T>(request: TransactionRequest<T>, writerId: number, mayHaveHold: boolean): Promise<Committed<T>> {
+  /** Commits an atomic write whose caller retries it if a check fails. */
+  commitChecked(context: BatchContext, request: CommitRequest, commit = commitAtomically): Promise<WriteResult> {
+    const write = { ...request, listFailed: ({ failedChecks }: WriteResult) => failedChecks };
+    return runCheckedWrite(context, this.#policy, write, (writerId) => commit(context, { ...request, writerId }));
+  }
+
+  /** A write that may have a retry hold must skip this client's queues, whose writes wait for that hold. */
+  mayHaveHold(checks: readonly Check[]): boolean {
+    return this.#isContended(toCheckedFootprint(this.core, checks));
+  }
+
+  async #run<T>(request: TransactionRequest<T>, writerId: number): Promise<Committed<T>> {
     const { runtime } = this.core;
     const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
     const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
@@ -117,7 +124,7 @@ export class TransactionRunner {
       claim: null,
       reservation: null,
       writerId,
-      heldAttempts: mayHaveHold ? limits.conflictsWithoutBackoffMax : 0,
+      heldAttempts: request.checked && this.mayHaveHold(request.checked.checks) ? limits.conflictsWithoutBackoffMax : 0,
       remoteConflicts: 0,
       lane: 'queued',
       counts: [],

@@ -5,7 +5,7 @@ import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange }
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
 import { abortedError, invalidArgument, SkerryError } from '../../errors.js';
-import { meteredWatchScansMax, watchKeysMax, watchOpensPerTurnMax, watchReadsMax } from '../../limits.js';
+import { meteredWatchScansMax, watchKeysMax, watchOpensPerIterationMax, watchReadsMax } from '../../limits.js';
 import type { BufferMeter } from '../raw_types.js';
 import { encodedRange } from '../router/range_scan.js';
 import type { WatchFeed } from './watch_feed.js';
@@ -70,8 +70,8 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   /** The parts that wait to scan. The second list is reversed, because shift() copies a long array. */
   #laterReaders: (() => void)[] = [];
   #nextReaders: (() => void)[] = [];
-  #opensLeft = watchOpensPerTurnMax;
-  #openingTurn: Promise<void> | null = null;
+  #opensLeft = watchOpensPerIterationMax;
+  #openingDelay: Promise<void> | null = null;
 
   constructor(core: ClientCore, subject: WatchSubject, waitTimeoutMs: number, meter?: BufferMeter) {
     this.core = core;
@@ -132,14 +132,14 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     }
   }
 
-  turnToOpen(): Promise<void> | null {
+  waitToOpen(): Promise<void> | null {
     if (this.#opensLeft === 0) {
-      this.#opensLeft = watchOpensPerTurnMax;
-      const previous = this.#openingTurn ?? Promise.resolve();
-      this.#openingTurn = previous.then(() => new Promise((resolve) => this.core.runtime.nextTurn(resolve)));
+      this.#opensLeft = watchOpensPerIterationMax;
+      const previous = this.#openingDelay ?? Promise.resolve();
+      this.#openingDelay = previous.then(() => new Promise((resolve) => this.core.runtime.nextTurn(resolve)));
     }
     this.#opensLeft--;
-    return this.#openingTurn;
+    return this.#openingDelay;
   }
 
   async withScanPermit<Result>(read: () => Promise<Result>): Promise<Result> {

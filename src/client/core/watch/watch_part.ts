@@ -47,7 +47,7 @@ export interface PartHost {
   /** Like put(), but notifies the feed when the consumer has taken the changes. */
   deliver(changes: readonly KeyChange[], feed: WatchFeed): void;
   /** Resolves when a part may open its watch. Returns null if it may do so at once. */
-  turnToOpen(): Promise<void> | null;
+  waitToOpen(): Promise<void> | null;
   /** Runs `read` within the limit on concurrent scans. */
   withScanPermit<Result>(read: () => Promise<Result>): Promise<Result>;
   /** Reports that a part has delivered its initial state. */
@@ -106,8 +106,8 @@ export class WatchPart {
     const { core, waitTimeoutMs } = this.#host;
     let failures = 0;
     while (!this.#isClosed()) {
-      const turn = this.#host.turnToOpen();
-      if (turn !== null) await turn;
+      const delay = this.#host.waitToOpen();
+      if (delay !== null) await delay;
       if (this.#isClosed()) return;
       try {
         const opened = await this.#open();

@@ -1,3 +1,4 @@
+import { retryHoldMsMax } from '../../../base/limits.js';
 import type { OpenTransaction, RedisSession, SessionCommands } from '../frontend.js';
 import type { Keys } from '../data/keys.js';
 import { keyRow } from '../data/rows.js';
@@ -58,7 +59,7 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
     }
     return ok;
   };
-  return session.onKeys(keys, run, { isInTurn: session.isInTurn });
+  return session.onKeys(keys, run, { hasRetryHold: session.hasRetryHold });
 }
 
 async function execute(session: RedisSession): Promise<Reply> {
@@ -87,18 +88,20 @@ async function execute(session: RedisSession): Promise<Reply> {
     return replies;
   };
   const checks = watched.map(({ database, key, revision }) => ({ key: keyRow(key, database), revision }));
-  const checked = checks.length === 0 ? undefined : { writer: session.writer, checks, listFailed: () => changed };
-  const isInTurn = checked !== undefined && session.isInTurn;
+  const { runtime } = session.frontend;
+  const writerId = (session.writerId ||= Math.ceil(runtime.random() * Number.MAX_SAFE_INTEGER));
+  const onHeld = (): void => void (session.heldUntilMs = runtime.nowMs() + retryHoldMsMax);
+  const checked = checks.length === 0 ? undefined : { writerId, checks, onHeld, listFailed: () => changed };
+  const hasRetryHold = checked !== undefined && session.hasRetryHold;
+  session.heldUntilMs = null;
   const { database } = session;
-  const executed = session.onKeys(all, run, { checked, isInTurn });
+  const executed = session.onKeys(all, run, { checked, hasRetryHold });
   // Blocked clients are served by tasks that follow this one in the queues, unless it has skipped them.
-  if (isInTurn) await executed;
+  if (hasRetryHold) await executed;
   for (const { command, args } of transaction.commands) {
     if (command.adds !== undefined) session.frontend.waiters.serve(command.adds(args), database);
   }
-  const reply = await executed;
-  session.hasLostWatch = changed.length > 0;
-  return reply;
+  return executed;
 }
 
 async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisSession): Promise<Reply> {

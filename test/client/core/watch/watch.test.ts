@@ -3,7 +3,7 @@ import { must } from '../../../../src/base/assert.js';
 import { ClientCore } from '../../../../src/client/core/client_core.js';
 import type { KeyChange } from '../../../../src/client/index.js';
 import { SkerryError } from '../../../../src/client/index.js';
-import { watchOpensPerTurnMax } from '../../../../src/client/limits.js';
+import { watchOpensPerIterationMax } from '../../../../src/client/limits.js';
 import { keyspaceName } from '../../../sim/workload.js';
 import { assertThrows } from '../../../support/assertions.js';
 import { SimWorld } from '../../support/sim_world.js';
@@ -334,10 +334,10 @@ t.test('a watch ends when its keyspace is dropped', async (t) => {
 furtherTest(t, 'a watch of many keys opens them over several turns, and reads none after its end', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
   const client = await world.connect();
-  const keys = Array.from({ length: 2 * watchOpensPerTurnMax + 1 }, (_, at) => `key ${at}`);
+  const keys = Array.from({ length: 2 * watchOpensPerIterationMax + 1 }, (_, at) => `key ${at}`);
   const submissions = t.capture(ClientCore.prototype, 'submit', Reflect.get(ClientCore.prototype, 'submit'));
   const whole = new Consumer(client.watch(keys));
-  t.equal(submissions().length, watchOpensPerTurnMax);
+  t.equal(submissions().length, watchOpensPerIterationMax);
   await world.clock.advance(2_000);
   t.equal(whole.take().length, keys.length);
 
