@@ -101,6 +101,12 @@ export const redirectsMax = 3;
  * transfer the old leader responds sooner, and its response is better than a retry, because it is certain.
  */
 export const strandedOperationMs = 250;
+/** The interval of the search for unresponsive shards. An operation that two searches find is overdue. */
+export const shardCheckMs = 100;
+/** A shard that is silent for this long is unresponsive. It is above a round trip between continents. */
+export const shardSilenceMs = 500;
+/** The rows that one ordered read of several keys retains. Its caller reads the remaining keys later. */
+export const orderedReadBytesMax: number = 4 * 1024 * 1024;
 /** The backoff between attempts to reconnect to a store. Meanwhile, operations go to other stores. */
 export const reconnectFirstMs: number = 250;
 export const reconnectMaxMs = 2_000;
@@ -226,6 +232,10 @@ export const adminWaitMsMax = 10 * 60 * 1000;
 export const scanPageRowsDefault = 1_000;
 /** The number of shards that one count() reads concurrently. */
 export const countedShardsMax = 8;
+/** The parts of a range deletion that are ordered separately. Every write is compared with each of them. */
+export const deletionPartsMax = 64;
+/** The number of shards that one such part deletes concurrently. */
+export const deletedShardsMax = 4;
 /** The results that a store may send ahead of a watch's consumer. Each has up to 256 KiB, or one change. */
 export const watchWindow = 8;
 /** How many parts of a watch may scan concurrently. Each holds a page until the consumer takes it. */

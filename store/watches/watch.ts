@@ -65,6 +65,8 @@ export class StoreWatch {
   /** The undelivered bytes that are charged to the store's limit for this watch. */
   countedBytes = 0;
   bytes = 0;
+  /** True once a reread has taken the place of a change. */
+  hasDroppedChange = false;
   #mustRead = false;
   /** Pending changes by engine key. Null when there are none, because most watches are idle. */
   #changes: Map<string, Change> | null = null;
@@ -83,6 +85,7 @@ export class StoreWatch {
 
   addChange(name: string, change: Change): void {
     // The client will see this change when it rereads the range.
+    this.hasDroppedChange ||= this.#mustRead;
     if (this.#mustRead) return;
     this.#changes ??= new Map();
     const before = this.#changes.get(name);
@@ -98,6 +101,7 @@ export class StoreWatch {
 
   /** Drops the pending changes, so the client must reread its keys. */
   requireReread(): void {
+    this.hasDroppedChange ||= this.#changes !== null;
     this.#mustRead = true;
     this.#changes = null;
     this.bytes = 0;

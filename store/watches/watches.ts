@@ -32,7 +32,8 @@ import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
  * that another store has already delivered are not repeated, because R follows a read index.
  *
  * - A client without credit is sent nothing, and its changes are coalesced to one row per key. Above a limit
- *   they are all dropped, and the client gets a new R from which to reread.
+ *   they are all dropped, and the client gets a new R from which to reread. A watch of one key ends instead,
+ *   because a reread would hide that the key was created and deleted (absence_watch.ts of the client).
  * - A watch ends with an error when its shard's range or leader changes. The client then opens a new one.
  * - An idle watch costs only memory and has no timers. The changes of one apply batch are sent together.
  */
@@ -183,6 +184,10 @@ export class Watches {
       if (!this.#admission.hasCapacityFor(watch.caller.load)) {
         this.#parked.add(watch);
         break;
+      }
+      if (watch.target.isKey && watch.hasDroppedChange) {
+        this.#endWith(watch, encodeErrorResult(serverIsBusy('watches', busyRetryAfterMs)));
+        return;
       }
       watch.credit--;
       watch.caller.respond(watch, ResultKind.watch, watch.take(machine.revision));

@@ -17,6 +17,7 @@ import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
 import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
+import { failFastSignal } from './router/unresponsive_shards.js';
 import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arguments.js';
 import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
@@ -261,6 +262,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     return { ...this.#router.stats(), stores: this.#pool.traffic() };
   }
 
+  unresponsiveShards(): ReadonlyMap<number, number> {
+    return this.#router.unresponsiveShards();
+  }
+
   /** See OwnStore. */
   getNow(userKey: Buffer): Buffer | null | undefined {
     return this.#ownStore?.getNow(this.keyspace.keyspaceId, userKey);
@@ -308,7 +313,8 @@ export class ClientCore implements RouterPort, TransactionPort {
       operation.reject(abortedError(signal.reason));
       return;
     }
-    this.#signals.register(operation, signal);
+    if (signal === failFastSignal) operation.failsFast = true;
+    else this.#signals.register(operation, signal);
   }
 
   #armTimer(): void {

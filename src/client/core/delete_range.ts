@@ -1,7 +1,9 @@
 import { assert, must } from '../../base/assert.js';
+import { within } from '../../base/runtime.js';
 import { decodeKey, hasPrefix, inRange, type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
+import { forEachBounded } from './bounded.js';
 import {
   type BatchContext,
   batchWrite,
@@ -11,33 +13,85 @@ import {
   unwrapResults,
 } from './router/batch.js';
 import { SkerryError } from '../errors.js';
-import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from '../limits.js';
+import {
+  deletedKeysMax,
+  deletedShardsMax,
+  deletionPartsMax,
+  scanPageRowsDefault,
+  shardSilenceMs,
+  timeoutMsMax,
+} from '../limits.js';
 import type { KeyFilter } from './router/key_queues.js';
 import { DeleteRangeOperation, type WriteConditions } from './router/operation.js';
+import { mayHaveApplied } from './router/operation_errors.js';
 import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
 import { RangeWrite } from './router/range_write.js';
 
-/** Deletes a range after the client's earlier writes to its keys, and before the later ones. */
+/**
+ * Deletes a range after the client's earlier writes to its keys, and before the later ones. The shards are
+ * deleted concurrently, so that one that is unavailable delays only the writes to its own keys.
+ */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
-  const { partitioning } = context.core.keyspace;
+  const { core } = context;
+  const { partitioning } = core.keyspace;
   const range = encodedRange(partitioning, bounds);
   if (range === null) return;
-  if (!needsScan(context, bounds)) return deleteSpanInOrder(context, range);
-  const contains = (key: Buffer): boolean => hasPrefix(decodeKey(partitioning, key), bounds.prefix);
-  return runInOrder(context, range, contains, (direct) => deleteFound(direct, bounds));
+  const isScanned = needsScan(context, bounds);
+  const matches = (key: Buffer): boolean => !isScanned || hasPrefix(decodeKey(partitioning, key), bounds.prefix);
+  // Only the first shard sees the whole range, and rejects it if it exceeds the user's grants. The others
+  // wait for its outcome, but not for longer than a healthy shard needs.
+  let settleFirst: (outcome: Promise<void>) => void = () => undefined;
+  const first = new Promise<void>((resolve) => (settleFirst = resolve));
+  let accepted: Promise<unknown> | null = null;
+  let applied = 0;
+  const deleteShard = async (direct: BatchContext, span: KeySpan): Promise<void> => {
+    const isFirst = span.startKey.equals(range.startKey);
+    if (!isFirst) await (accepted ??= within(core.runtime, shardSilenceMs, first));
+    const conditions = span.endKey.equals(range.endKey) ? undefined : { rangeEnd: range.endKey };
+    const deletion = isScanned ? deleteFound(direct, bounds, span) : deleteSpan(direct, span, conditions);
+    if (isFirst) settleFirst(deletion);
+    await (isFirst ? first : deletion);
+    applied++;
+  };
+  const failures: unknown[] = [];
+  const parts = divideIntoParts(context, range).map((part) => {
+    const contains = (key: Buffer): boolean => inRange(key, part.startKey, part.endKey) && matches(key);
+    return runInOrder(context, part, contains, async (direct, write) =>
+      forEachBounded(await divideByShard(direct, part), deletedShardsMax, async (span) => {
+        await deleteShard(direct, span).catch((error: unknown) => {
+          // forEachBounded() reports only the first failure, but any of them may have been applied.
+          failures.push(error);
+          throw error;
+        });
+        write.release(span);
+      }),
+    ).catch((error: unknown) => void failures.push(error));
+  });
+  await Promise.all(parts);
+  if (failures.length > 0) throw failureAfter(applied, failures.find(mayHaveApplied) ?? failures[0]);
+}
+
+/** Divides a range by the cached routes, because the parts must be queued before the caller's next write. */
+function divideIntoParts({ core }: BatchContext, range: KeySpan): KeySpan[] {
+  const all = [range.startKey, ...core.shardStarts(range)];
+  const starts = all.filter((_key, at) => at % Math.ceil(all.length / deletionPartsMax) === 0);
+  return starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? range.endKey }));
+}
+
+function divideByShard({ core, deadlineMs, signal }: BatchContext, span: KeySpan): KeySpan[] | Promise<KeySpan[]> {
+  return core.divideSpan(span, { time: { timeoutMs: timeoutMsMax, endMs: deadlineMs }, signal });
 }
 
 /**
- * Like deleteRange(), but each shard's part takes its place among the client's writes only when it begins. A
- * shard that is unavailable therefore delays only the writes to its own keys.
+ * Like deleteRange(), but deletes one shard at a time, and stops at the first failure. Each shard's part
+ * takes its place among the client's writes only when it begins.
  */
 export async function deleteRangeByShard(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { core } = context;
   const range = encodedRange(core.keyspace.partitioning, bounds);
   if (range === null) return;
-  if (needsScan(context, bounds)) return deleteFound(context, bounds);
-  const time = { timeoutMs: timeoutMsMax, endMs: context.deadlineMs };
-  const divided = core.divideSpan(range, { time, signal: context.signal });
+  if (needsScan(context, bounds)) return deleteFound(context, bounds, range);
+  const divided = divideByShard(context, range);
   for (const [parts, span] of (Array.isArray(divided) ? divided : await divided).entries()) {
     await deleteSpanInOrder(context, span).catch((error: unknown) => {
       throw failureAfter(parts, error);
@@ -60,13 +114,13 @@ function runInOrder(
   context: BatchContext,
   { startKey, endKey }: KeySpan,
   contains: KeyFilter,
-  run: (direct: BatchContext) => Promise<void>,
+  run: (direct: BatchContext, write: RangeWrite) => Promise<void>,
 ): Promise<void> {
   const { core, consistency, deadlineMs } = context;
   return new Promise<void>((resolve, reject) => {
     const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
     const write = new RangeWrite(init, contains, (owner) => {
-      const deletion = run({ ...context, lane: 'direct', owner });
+      const deletion = run({ ...context, lane: 'direct', owner }, owner);
       // From here on only the deletion settles the call, because it knows whether a part was applied.
       resolve(deletion);
       return deletion;
@@ -122,10 +176,11 @@ function start(
 }
 
 /** Scans for the keys and deletes them. */
-async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<void> {
+async function deleteFound(context: BatchContext, bounds: KeyBounds, span: KeySpan): Promise<void> {
   const { core, deadlineMs, signal, consistency, lane } = context;
   const pages = scanPages(core, {
     ...bounds,
+    span,
     limit: Infinity,
     reverse: false,
     keysOnly: true,

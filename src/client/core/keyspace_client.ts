@@ -24,6 +24,7 @@ import type { ClientMutation } from './mutations.js';
 import type { BufferMeter, KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
 import type { Committed, RunnerOptions } from './transactions/runner.js';
+import type { AbsenceWatch } from './watch/absence_watch.js';
 import { parseSubject, Watch } from './watch/watch.js';
 import type { KeyChange } from './watch/watch_part.js';
 import { Invoker } from './invoker.js';
@@ -144,6 +145,16 @@ export class KeyspaceClient {
    */
   getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(DecodedRow | null)[]> {
     return this.#calls.invoke(reads.getLockedCall, keys, options);
+  }
+
+  /** Reads the first of these keys, as many as it can prove to be in order (ordered_reads.ts). */
+  getInOrder(keys: readonly Buffer[], options: OperationOptions): Promise<(DecodedRow | null)[]> {
+    return this.#calls.invoke(reads.getInOrderCall, keys, options);
+  }
+
+  /** Begins to track whether a key stays missing. The caller must close the result. */
+  watchAbsence(key: KeyLike, options: OperationOptions): Promise<AbsenceWatch> {
+    return this.#calls.invoke(reads.watchAbsenceCall, key, options);
   }
 
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
@@ -279,6 +290,11 @@ export class KeyspaceClient {
   /** Returns the id of a key's shard from the route cache, or 0 if it is unknown. */
   shardOf(key: KeyLike): number {
     return this.#core.findShard(check.validateKey(key))?.shardId ?? 0;
+  }
+
+  /** Returns the ids of the shards that do not respond, and since when (router/unresponsive_shards.ts). */
+  unresponsiveShards(): ReadonlyMap<number, number> {
+    return this.#core.unresponsiveShards();
   }
 
   /** Returns the store that leads a key's shard from the route cache, or 0 if it is unknown. */

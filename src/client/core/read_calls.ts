@@ -10,6 +10,8 @@ import { countRows } from './router/range_count.js';
 import { scanPages } from './router/range_scan.js';
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
 import { atomicWrite } from './transactions/commit_operation.js';
+import { readInOrder } from './ordered_reads.js';
+import { AbsenceWatch } from './watch/absence_watch.js';
 import { type Call, toBatchContext, toOperationInit, toTimeLimits } from './call.js';
 
 /** The calls that only read. KeyspaceClient has a method for each. */
@@ -65,6 +67,22 @@ export const getEntriesCall: Call<readonly KeyLike[], ReadOptions, readonly Buff
     for (const { key, row } of await batchGet(context, items)) found.set(toMapKey(key), decodeRow(Buffer.from(row)));
     return keys.map((key) => found.get(toMapKey(key)) ?? null);
   },
+};
+
+/** The caller must not change the keys meanwhile, because they are not copied. */
+export const getInOrderCall: Call<readonly Buffer[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
+  optionNames: check.writeOptionNames,
+  isRefusable: true,
+  describe: (keys) => ({ operation: 'getMany', keys }),
+  parse: (keys) => keys,
+  run: ({ core }, keys, options) => readInOrder(toBatchContext(core, options), keys),
+};
+
+export const watchAbsenceCall: Call<KeyLike, OperationOptions, Buffer, Promise<AbsenceWatch>> = {
+  optionNames: check.writeOptionNames,
+  isRefusable: true,
+  parse: check.validateKey,
+  run: ({ core }, key, options) => AbsenceWatch.open(toBatchContext(core, options), key),
 };
 
 export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly Buffer[], Promise<Entries>> = {

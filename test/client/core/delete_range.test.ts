@@ -148,7 +148,7 @@ for (const [kind, shape] of [
 
 t.test('writes that wait for a deletion take no slots, and are limited like other queued operations', async (t) => {
   const limits = { inFlightOps: 4, inFlightBytes: 1_024, waitingBytes: 21 * 1_024 };
-  const { cluster, client } = await setUp(t, { ...range, splitKeys: ['p/5'] }, limits);
+  const { cluster, client } = await setUp(t, { ...range, splitKeys: ['p/z'] }, limits);
   const controller = new AbortController();
   const arrived = ignoreNextWrite(cluster, 'p/1');
   const failed = errorOf(client.deleteRange({ prefix: 'p/' }, { signal: controller.signal }));

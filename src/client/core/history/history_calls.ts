@@ -5,11 +5,11 @@ import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '..
 import { OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
 import { decodeUnbounded, encodeGenerated, asBuffer } from '../../../net/wire/generated_messages.js';
 import { computeDeadlineMs, type WaitLimits } from '../arguments.js';
-import { forEachBounded } from '../bounded.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import { consistencyLinearizable, consistencyStale } from '../router/consistency.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
+import { stepThroughSpan } from '../router/span_steps.js';
 import { shardCallsMax, snapshotRetryDelays } from './limits.js';
 
 /** Sends the operations of history.proto through the router. */
@@ -71,12 +71,10 @@ export async function callShards(
   limits: HistoryCallLimits,
 ): Promise<HistoryResult[]> {
   const results: HistoryResult[] = [];
-  await forEachBounded(await core.divideSpan(span, limits), shardCallsMax, async (part) => {
-    for (let rest: KeySpan | null = part; rest !== null;) {
-      const result = await callShard(core, rest, request, limits);
-      results.push(result);
-      rest = spanFrom(asBuffer(result.endKey), rest);
-    }
+  await stepThroughSpan(core, span, limits, shardCallsMax, async (rest, time) => {
+    const result = await callShard(core, rest, request, { ...limits, time });
+    results.push(result);
+    return spanFrom(asBuffer(result.endKey), rest);
   });
   return results;
 }

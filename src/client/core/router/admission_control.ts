@@ -101,6 +101,11 @@ export class AdmissionControl {
     for (const entry of this.#keyQueues.successors(write.queueEntry)) yield entry.write;
   }
 
+  narrowRange(write: WriteOperation): void {
+    this.#keyQueues.narrowRange(write.queueEntry);
+    this.admitQueued();
+  }
+
   /** Removes a write from the queues of its keys, so that later writes can start. */
   leaveKeyQueues(write: WriteOperation): void {
     this.#keyQueues.leave(write.queueEntry);

@@ -1,4 +1,4 @@
-import { assert } from '../../../base/assert.js';
+import { assert, must } from '../../../base/assert.js';
 import { keyQueueSlots } from '../../limits.js';
 
 const slotMask = keyQueueSlots - 1;
@@ -110,6 +110,17 @@ export class KeyQueues<T extends QueuedWrite> {
     write.moreKeyNodes = nodes;
     this.#ranges.set(write, { contains, blocked: new Set() });
     return write.blockedQueues === 0;
+  }
+
+  /** Releases the keys that the filter of a started range no longer contains. */
+  narrowRange(write: T): void {
+    const { contains, blocked } = must(this.#ranges.get(write), 'the range of a write that has entered');
+    for (const node of write.moreKeyNodes ?? []) if (!contains(node.key)) this.#dequeue(node);
+    for (const later of blocked) {
+      if (contains(later.key) || later.moreKeys.some(contains)) continue;
+      blocked.delete(later);
+      if (--later.blockedQueues === 0) this.#ready.push(later);
+    }
   }
 
   /** Ranges that joined each other's queues could keep those queues alive indefinitely. */

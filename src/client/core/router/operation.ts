@@ -117,6 +117,10 @@ export abstract class Operation implements WireOp, WheelEntry {
   deferred = false;
   /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
   isBackground = false;
+  /** True if it fails instead of waiting for an unresponsive shard (unresponsive_shards.ts). */
+  failsFast = false;
+  /** True once a search for such shards has found it unfinished. */
+  isOverdue = false;
   /** If not 0, only this store can serve it, and it fails if the store is unreachable. */
   pinnedStoreId = 0;
   /** The number of attempts so far. */
@@ -372,7 +376,7 @@ export class DeleteRangeOperation extends WriteOperation {
 
   /** The store needs the whole requested range to authorize the deletion. */
   override get conditions(): WriteConditions {
-    return this.#rangeEnd === null ? super.conditions : { ...super.conditions, rangeEnd: this.#rangeEnd };
+    return this.#rangeEnd === null ? super.conditions : { rangeEnd: this.#rangeEnd, ...super.conditions };
   }
 
   override encode(session: Session): void {

@@ -25,6 +25,10 @@ export function isUncertain(operation: Operation): boolean {
   return operation.maybeApplied || operation.written || operation.isBatched;
 }
 
+export function mayHaveApplied(error: unknown): error is SkerryError {
+  return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true);
+}
+
 function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
   if (failure === null) return undefined;
   const { code, action } = retryTable[failure.kind];

@@ -1,12 +1,13 @@
 import { type KeySpan, partitioningHash } from '../../../model/encoded_key.js';
 import { scanRowsMax } from '../../../base/limits.js';
+import { toError } from '../../../base/thrown.js';
 import { countRowsBelow } from '../../../net/wire/kv_codec.js';
 import type { KeyBounds, TimeLimits } from '../arguments.js';
-import { forEachBounded } from '../bounded.js';
 import type { ClientCore } from '../client_core.js';
 import { countedShardsMax } from '../../limits.js';
 import type { Lane } from './operation.js';
 import { encodedRange, fetchPage, rangeAfter } from './range_scan.js';
+import { stepThroughSpan } from './span_steps.js';
 
 interface CountRequest extends KeyBounds {
   /** Unless it is empty, only user keys below this one are counted. */
@@ -39,16 +40,21 @@ export async function countSpan(
   range: KeySpan,
 ): Promise<number> {
   const { below } = request;
-  const spans = await core.divideSpan(range, request);
   const pages = { ...request, reverse: false, keysOnly: true, pageSize: scanRowsMax, countBelow: below };
   let count = 0;
-  await forEachBounded(spans, countedShardsMax, async (span) => {
-    for (let remaining: KeySpan | null = span; remaining !== null;) {
-      const page = await fetchPage(core, pages, remaining, Infinity);
+  let hasFailed = false;
+  // The first failure ends the count, without waiting for the pages of other shards.
+  return new Promise((resolve, reject) => {
+    const countPage = async (rest: KeySpan, time: TimeLimits): Promise<KeySpan | null> => {
+      const page = await fetchPage(core, { ...pages, time }, rest, Infinity).catch((error: unknown) => {
+        hasFailed = true;
+        reject(toError(error));
+        throw error;
+      });
       // A store of an earlier release returns the keys instead of their number.
       count += (page.count ?? 0) + countRowsBelow(page.rows, below);
-      remaining = rangeAfter(page, remaining, false);
-    }
+      return hasFailed ? null : rangeAfter(page, rest, false);
+    };
+    stepThroughSpan(core, range, request, countedShardsMax, countPage).then(() => resolve(count), reject);
   });
-  return count;
 }

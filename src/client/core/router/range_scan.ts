@@ -11,6 +11,8 @@ import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 const noKey: Buffer = Buffer.alloc(0);
 
 interface ScanRequest extends KeyBounds {
+  /** The encoded keys to read, if they are only a part of the bounds. */
+  readonly span?: KeySpan;
   /** The user key after which the scan continues. */
   readonly after?: Buffer | undefined;
   /** The maximum number of rows, or Infinity. */
@@ -36,7 +38,7 @@ export async function* scanPages(
   request: ScanRequest,
 ): AsyncGenerator<readonly KeyRow[], void, undefined> {
   const { partitioning } = core.keyspace;
-  let range: KeySpan | null = encodedRange(partitioning, request);
+  let range: KeySpan | null = request.span ?? encodedRange(partitioning, request);
   if (range !== null && request.after !== undefined) {
     range = rangeAfterKey(range, encodeKey(partitioning, request.after), request.reverse);
   }

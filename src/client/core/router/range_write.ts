@@ -1,3 +1,5 @@
+import { must } from '../../../base/assert.js';
+import { inRange, type KeySpan } from '../../../model/encoded_key.js';
 import type { KeyFilter } from './key_queues.js';
 import { noKeys, type OperationInit, type WriteOwner } from './operation.js';
 import type { KeyGroups } from './operation_policy.js';
@@ -11,7 +13,10 @@ import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js'
 export class RangeWrite extends SuspendableWrite implements WriteOwner {
   override readonly usesKeyQueues = false;
   readonly contains: KeyFilter;
-  readonly #work: (owner: WriteOwner) => Promise<void>;
+  readonly #work: (owner: RangeWrite) => Promise<void>;
+  /** The spans that `work` has completed, with neighbours joined. Only the unfinished ones separate them. */
+  #released: readonly KeySpan[] = [];
+  #router: SuspendingRouter | null = null;
   #abandonedParts = 0;
   #onPartsFinished: (() => void) | null = null;
 
@@ -19,9 +24,9 @@ export class RangeWrite extends SuspendableWrite implements WriteOwner {
    * The operations of `work` must have the given owner. They must use the direct lane, because the queued
    * ones may be waiting for them.
    */
-  constructor(init: OperationInit, contains: KeyFilter, work: (owner: WriteOwner) => Promise<void>) {
+  constructor(init: OperationInit, contains: KeyFilter, work: (owner: RangeWrite) => Promise<void>) {
     super(init, noKeys, [], () => undefined);
-    this.contains = contains;
+    this.contains = (key) => contains(key) && !this.#isReleased(key);
     this.#work = work;
   }
 
@@ -30,8 +35,24 @@ export class RangeWrite extends SuspendableWrite implements WriteOwner {
   }
 
   override onSuspended(_groups: KeyGroups, router: SuspendingRouter): void {
+    this.#router = router;
     const finish = (): void => router.finishSuspended(this);
     this.#work(this).then(finish, () => this.#untilPartsFinished().then(finish));
+  }
+
+  /** Lets the later writes to a span start, while `work` continues with other spans. */
+  release(span: KeySpan): void {
+    const meet = (left: KeySpan, right: KeySpan): boolean =>
+      left.endKey.length > 0 && left.endKey.equals(right.startKey);
+    const before = this.#released.find((other) => meet(other, span)) ?? span;
+    const after = this.#released.find((other) => meet(span, other)) ?? span;
+    const others = this.#released.filter((other) => other !== before && other !== after);
+    this.#released = [...others, { startKey: before.startKey, endKey: after.endKey }];
+    must(this.#router, 'the router of a write that has started').narrow(this);
+  }
+
+  #isReleased(key: Buffer): boolean {
+    return this.#released.some(({ startKey, endKey }) => inRange(key, startKey, endKey));
   }
 
   partAbandoned(): void {

@@ -33,6 +33,7 @@ import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { ticketExpiredError } from './ticket.js';
+import { UnresponsiveShards } from './unresponsive_shards.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../../base/timing_wheel.js';
 
@@ -66,6 +67,7 @@ export class Router implements SuspendingRouter {
   readonly #routeLookups: RouteLookups;
   readonly #eviction: RouteEviction;
   readonly #stranded: StrandedOperations;
+  #unresponsive: UnresponsiveShards | null = null;
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
   #retries = 0;
@@ -133,6 +135,19 @@ export class Router implements SuspendingRouter {
       lookUps: this.#routeLookups.count,
       failures: { ...this.#failures },
     };
+  }
+
+  /**
+   * Returns the ids of the shards that do not respond, and since when. The router begins to look for them at
+   * the first call, because most clients have no use for this.
+   */
+  unresponsiveShards(): ReadonlyMap<number, number> {
+    this.#unresponsive ??= new UnresponsiveShards({
+      listOperations: () => this.#wheel.list(),
+      submit: (operation) => this.submit(operation),
+      fail: (operation, error) => this.#fail(operation, error),
+    });
+    return this.#unresponsive.sinceMs;
   }
 
   /** Whether a new call may submit its operations. If not, it must be refused. */
@@ -263,6 +278,10 @@ export class Router implements SuspendingRouter {
     this.#finish(operation);
   }
 
+  narrow(write: SuspendableWrite): void {
+    this.#admissionControl.narrowRange(write);
+  }
+
   resume(write: SuspendableWrite): void {
     assert(write.isSuspended, 'only a suspended write is resumed');
     if (write.done) this.finishSuspended(write);
@@ -347,6 +366,7 @@ export class Router implements SuspendingRouter {
   }
 
   #learnFromSuccess(operation: Operation): void {
+    this.#unresponsive?.recordResponse(operation);
     const shard = operation.shard;
     if (shard !== null && operation.consistency <= consistencyLinearizable && shard.leaderStoreId === 0) {
       this.cache.applyLeader(shard.shardId, operation.storeId, shard.term);
@@ -357,6 +377,7 @@ export class Router implements SuspendingRouter {
     const { action, certain, code } = retryTable[kind];
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
+    if (kind === 'serverIsBusy' || kind === 'keyLocked') this.#unresponsive?.recordResponse(operation);
     const hasTicket = operation instanceof WriteOperation && operation.conditions.ticket !== undefined;
     if (hasTicket && kind === 'sessionExpired' && !operation.maybeApplied) {
       this.#fail(operation, ticketExpiredError());
@@ -508,6 +529,7 @@ export class Router implements SuspendingRouter {
       else if (operation.state === 'backoff') this.#endBackoff(operation);
     });
     for (const operation of this.#stranded.find(nowMs)) this.#retryAtNewLeader(operation);
+    this.#unresponsive?.advance(nowMs);
     if (this.isOnDemand) this.refreshRoutes(this.#stranded.findStalledShards(nowMs));
     this.#writes.unassign(this.#eviction.evict());
     // New routes may have released an abandoned write, which unblocks the next write to its key.

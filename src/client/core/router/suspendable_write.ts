@@ -2,8 +2,10 @@ import type { SkerryError } from '../../errors.js';
 import { WriteOperation } from './operation.js';
 import type { KeyGroups } from './operation_policy.js';
 
-/** The two ways in which the owner of a suspended write returns it to the router. */
+/** The ways in which the owner of a suspended write returns it, or a part of it, to the router. */
 export interface SuspendingRouter {
+  /** Starts the later writes to the keys that a RangeWrite no longer contains. */
+  narrow(write: SuspendableWrite): void;
   /** Routes the write again, which may suspend it again. Nothing of it may have been applied. */
   resume(write: SuspendableWrite): void;
   /** Finishes the write. `error` goes to the caller, unless it already has a result. */

@@ -2,14 +2,16 @@ import { assert } from '../../../base/assert.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
-import { sleep } from '../../../base/runtime.js';
+import { sleep, within } from '../../../base/runtime.js';
 import type { CommitStep, PreparedFindings, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { fenceRevision, type MutationResult, type WriteResult } from '../../../net/wire/kv_codec.js';
 import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
-import { largePreparesMax, retryDelays, resolveTimeoutMs } from '../../limits.js';
+import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { WriteOperation } from '../router/operation.js';
+import { mayHaveApplied } from '../router/operation_errors.js';
+import { failFastSignal } from '../router/unresponsive_shards.js';
 import {
   type CommitPart,
   type CommitPlan,
@@ -21,7 +23,14 @@ import {
   type WriteContent,
 } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
-import { checkTransactionStatus, encodeStep, type ProtocolStep, stepInit, type TransactionPort } from './steps.js';
+import {
+  checkTransactionStatus,
+  encodeStep,
+  type ProtocolStep,
+  sendStep,
+  stepInit,
+  type TransactionPort,
+} from './steps.js';
 
 export type AttemptOutcome =
   | { readonly kind: 'completed'; readonly result: WriteResult }
@@ -92,7 +101,7 @@ export class CommitAttempt {
     try {
       if (checkVersion !== undefined) await checkVersion();
       if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
-      const rejected = await this.#prepare();
+      const rejected = await (this.#write.failsFast ? this.#prepareAndCheckPrimary() : this.#prepare());
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
       if (this.#write.done) return await this.#rollBack(retry);
       if (primary === null) {
@@ -136,6 +145,27 @@ export class CommitAttempt {
       this.#locked(await this.#send(keys, null, { $case: 'lockRanges', value }));
     });
     return validate();
+  }
+
+  /**
+   * If the primary accepts the commit without a quorum, the other keys stay locked until it recovers. It must
+   * therefore first replicate a step that changes nothing. A read would not do, because a lease serves it.
+   */
+  async #prepareAndCheckPrimary(): Promise<PartResult[]> {
+    const port = this.#port;
+    const key = this.#plan.primaryKey;
+    const value = { settlements: [{ id: port.newTransactionId(), key, revision: 0 }] };
+    const checked = sendStep(
+      port,
+      port.encodedKey(key),
+      { $case: 'settle', value },
+      this.#write.deadlineMs,
+      failFastSignal,
+    );
+    const prepared = this.#prepare();
+    // A rollback must not overtake a prepare step.
+    await Promise.allSettled([checked, prepared]);
+    return (await Promise.all([prepared, checked]))[0];
   }
 
   /** Returns the parts whose conditions failed. They take precedence over errors. */
@@ -306,6 +336,7 @@ export class CommitAttempt {
       };
       const init = stepInit(key, this.#write.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
+      this.#lastStep.failsFast = this.#write.failsFast;
       this.#port.submit(this.#lastStep, undefined, step?.$case === 'commit' ? 'commit' : 'noWait');
     });
   }
@@ -314,7 +345,9 @@ export class CommitAttempt {
   async #rollBack(outcome: AttemptOutcome, clock = 0): Promise<AttemptOutcome> {
     const written = this.#locks.resolveLocks(this.#head.id, this.#keyGroups('writtenKeys'), 0);
     const read = this.#releaseReadLocks(0, clock);
-    if (outcome.kind === 'retry') await Promise.all([written, read]);
+    if (outcome.kind !== 'retry') return outcome;
+    const released = Promise.all([written, read]);
+    await (this.#write.failsFast ? within(this.#port.runtime, shardSilenceMs, released) : released);
     return outcome;
   }
 
@@ -365,10 +398,6 @@ function classifyError(error: unknown): AttemptOutcome {
     // A prepare step got no response, so nothing was committed.
     code === 'UNDETERMINED';
   return isTransient ? retry : { kind: 'failed', error };
-}
-
-function mayHaveApplied(error: unknown): error is SkerryError {
-  return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true);
 }
 
 function isCounterError(error: unknown): error is SkerryError {

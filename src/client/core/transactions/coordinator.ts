@@ -5,6 +5,7 @@ import { SkerryError } from '../../errors.js';
 import { conflictsBeforeReserving, lockDelays } from '../../limits.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
+import { failFastSignal } from '../router/unresponsive_shards.js';
 import { type AttemptOutcome, CommitAttempt } from './commit_attempt.js';
 import { planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
@@ -68,6 +69,7 @@ export class Coordinator {
       try {
         this.#reservation = await Reservation.acquire(this.#port, this.#footprint(), {
           deadlineMs: this.#write.deadlineMs,
+          signal: this.#write.failsFast ? failFastSignal : undefined,
           isRenewed: true,
         });
       } catch (error) {

@@ -17,6 +17,8 @@ export interface RangeRead {
   readonly covered: PrefixedSpan | null;
   /** The number of entries that validation has to read. */
   readonly entries: number;
+  /** True if isUnchanged() also finds changes that were undone. Only a write then needs the lock. */
+  readonly isWatched?: boolean;
   /** Reads the covered part again. */
   isUnchanged(context: BatchContext): Promise<boolean>;
 }

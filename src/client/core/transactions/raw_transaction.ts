@@ -12,7 +12,7 @@ import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { Ticket } from '../router/ticket.js';
 import type { PrefixedSpan } from './commit_plan.js';
-import { CountedRange, prefixedSpan, readPages, ScannedRange } from './range_reads.js';
+import { CountedRange, prefixedSpan, type RangeRead, readPages, ScannedRange } from './range_reads.js';
 import { ReadSet } from './read_set.js';
 import {
   type BufferedKey,
@@ -61,6 +61,7 @@ export type RawTransaction = Pick<
   | 'releaseSavepoints'
   | 'declareConsistent'
   | 'requireValidation'
+  | 'dependOn'
   | 'roundTrips'
   | 'bufferedBytes'
   | 'ticket'
@@ -272,6 +273,11 @@ export class TransactionAttempt {
   /** @internal Makes a transaction that writes nothing validate even the reads of a single response. */
   requireValidation(): void {
     this.reads.responses = Infinity;
+  }
+
+  /** @internal Adds a read that was made outside the transaction to those that the commit validates. */
+  dependOn(read: RangeRead): void {
+    this.reads.addRange(read);
   }
 
   /** @internal Rejects further calls. A call that was not awaited would otherwise be lost silently. */

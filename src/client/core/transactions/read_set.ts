@@ -155,8 +155,14 @@ export class ReadSet {
    * stamps of the two reads show that the key was not written.
    */
   async isConsistent(): Promise<boolean | null> {
-    if (this.responses <= 1) return true;
-    if (this.ranges.length > 0) return null;
+    const watched = this.ranges.filter(({ isWatched }) => isWatched === true);
+    if (this.responses > 1 && this.ranges.length > watched.length) return null;
+    const areKeysConsistent = this.responses <= 1 || (await this.#areKeysUnchanged());
+    if (areKeysConsistent !== true || watched.length === 0) return areKeysConsistent;
+    return !(await Promise.all(watched.map((range) => range.isUnchanged(this.#context)))).includes(false);
+  }
+
+  async #areKeysUnchanged(): Promise<boolean | null> {
     const checks = this.checks();
     if (checks.length === 0) return true;
     const keys = checks.map(({ key }) => key);
@@ -186,7 +192,8 @@ export class ReadSet {
   }
 }
 
-function isUnwritten(first: AbsenceStamps | undefined, second: AbsenceStamps | undefined): boolean {
+/** Whether the keys that two reads have missed were also missing between them. */
+export function isUnwritten(first: AbsenceStamps | undefined, second: AbsenceStamps | undefined): boolean {
   return first !== undefined && first.source === second?.source && second.write <= first.read;
 }
 
