@@ -118,6 +118,7 @@ export const nightlyParts = {
       'consensus/log/model.',
       'raft/random_group.',
       'frontends/redis/extremes.',
+      'frontends/redis/random_pipelines.',
       'frontends/redis/rank_index.',
       'storage/rocksdb_metamorphic.',
       'tools/mirror/random_commands.',

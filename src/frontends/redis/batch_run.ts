@@ -50,7 +50,7 @@ export async function runBatch(
   const options = { discard, buildIndex, memory, clusterVersion: clusterVersion(), writeAheadClient };
   const rows = tasks.flatMap(knownRows);
   if (rows.length > 0) await transaction.prefetch(rows);
-  const isConcurrent = tasks.every(({ isReadOnly, isOrdered }) => isReadOnly === true && isOrdered !== true);
+  const isConcurrent = tasks.every(({ isReadOnly, scriptArgs }) => isReadOnly === true && scriptArgs === undefined);
   const lanes = isConcurrent ? Math.min(tasks.length, concurrentReadsMax) : 1;
   const replies = new Array<Reply>(tasks.length).fill(null);
   const changedRows = new Map<BatchTask, Set<string>>();

@@ -65,6 +65,8 @@ interface PendingReply {
 }
 
 const noReply = new Several([]);
+/** Takes the place of the reply to a command that would block after the end of the input. */
+const inputEnded = new RedisError('UNBLOCKED the client has closed the connection');
 
 /** The details of a request for the statistics and the slow log. */
 interface Call {
@@ -100,7 +102,7 @@ export class Connection extends RedisSession {
   #malformed: RedisError | null = null;
   #runsExclusively = false;
   readonly #order = new PipelineOrder();
-  readonly #queue = new PipelineQueue(this.frontend.queues, this.frontend.runtime, this.id);
+  readonly #queue = new PipelineQueue(this.frontend, this.id);
   #isPaused = false;
   #willFlush = false;
   #isEnded = false;
@@ -135,6 +137,7 @@ export class Connection extends RedisSession {
   receive(chunk: Buffer): void {
     this.frontend.statistics.inputBytes += chunk.length;
     if (this.#isOver || this.#malformed !== null) return;
+    if (this.#pendingReplies.length === 0) this.busySinceMs = this.frontend.runtime.nowMs();
     // Replies that are available synchronously are flushed before this method returns.
     const isPlanned = this.#willFlush;
     this.#willFlush = true;
@@ -162,17 +165,21 @@ export class Connection extends RedisSession {
     throw new RedisError('TRYAGAIN the store is receiving too many large requests; reconnect and retry');
   }
 
-  /** Handles the end of the client's input. Received requests still run, but none of them may block. */
+  /**
+   * Handles the end of the client's input. As in Redis, the received requests still run, up to the first one
+   * that has to block.
+   */
   onInputEnd(): void {
     this.#isEnded = true;
-    if (this.#blocked !== null) this.#socket.destroy();
-    else this.handleHeld();
+    if (this.#blocked === null) this.handleHeld();
+    else if (this.#blocked.hasBlocked() || (this.#isAbandoned && this.#held.length === 0)) this.kill();
+    else this.#blocked.unblock(inputEnded);
   }
 
   /** Handles the close of the socket. Requests that only waited for their turn still run, as in Redis. */
   onClose(): void {
     const hasUnstarted = this.#held.length > 0 || this.#pendingReplies.some(({ begin }) => begin !== null);
-    if (!hasUnstarted || this.#isOver || this.#blocked !== null) {
+    if (!hasUnstarted) {
       this.#release();
       return;
     }
@@ -189,6 +196,7 @@ export class Connection extends RedisSession {
     this.#pending.close();
     this.#incoming.close();
     this.#blocked?.cancel();
+    this.unwatch();
     this.unsubscribe();
     this.#account.update();
   }
@@ -326,8 +334,12 @@ export class Connection extends RedisSession {
     const isSingle = keys.length === 1 && (command.readRow !== undefined || command.put !== undefined);
     const task: Task = {
       keys: command.access === 'write' || command.isBlind === true ? [] : keys,
+      namedKeys: keys,
       slots,
       database: this.database,
+      connectionId: this.id,
+      waitingSinceMs: this.busySinceMs,
+      sequence: 0,
       isReadOnly: command.access === 'read',
       run: (found) => command.run(found, args, this),
       scriptArgs: command.isScript === true ? args : undefined,
@@ -342,10 +354,9 @@ export class Connection extends RedisSession {
       serveWaiters();
       return;
     }
-    const isUnordered = command.access === 'read' || !this.frontend.ordersPipelines;
-    const effect = command.isScript === true ? 'script' : isUnordered ? 'read' : 'write';
-    this.#startInOrder(effect, pending, (isQueued, isAlone) => {
-      if (isQueued) this.#queue.add(task, keys, isAlone, serveWaiters);
+    const effect = command.isScript === true ? 'script' : this.frontend.ordersPipelines ? 'ordered' : 'unordered';
+    this.#startInOrder(effect, pending, (isQueued) => {
+      if (isQueued) this.#queue.add(task, serveWaiters);
       else {
         queues.submit(task);
         serveWaiters();
@@ -354,12 +365,8 @@ export class Connection extends RedisSession {
   }
 
   /** `start` learns whether the command must join the queue of the connection. */
-  #startInOrder(
-    effect: CommandEffect,
-    pending: PendingReply,
-    start: (isQueued: boolean, isAlone: boolean) => void,
-  ): void {
-    const begin = (isAlone: boolean): void => start(this.#order.start(effect, pending, isAlone), isAlone);
+  #startInOrder(effect: CommandEffect, pending: PendingReply, start: (isQueued: boolean) => void): void {
+    const begin = (isAlone: boolean): void => start(this.#order.start(effect, pending, isAlone));
     const isFirst = this.#pendingReplies[0] === pending;
     if (isFirst || this.#order.fits(effect)) {
       // The held requests still include this one.
@@ -454,8 +461,7 @@ export class Connection extends RedisSession {
       return await new Promise((settle) => {
         this.#blocked = begin(settle);
         this.#account.update();
-        if (this.#isAbandoned) this.#release();
-        else if (this.#isEnded) this.#socket.destroy();
+        if (this.#isEnded) this.onInputEnd();
         else this.handleHeld();
       });
     } finally {
@@ -475,7 +481,8 @@ export class Connection extends RedisSession {
     } catch (error) {
       reply = toErrorReply(error);
     }
-    if (reply === waitElsewhere) {
+    if (reply === waitElsewhere || reply === inputEnded) {
+      this.#release();
       this.#socket.end();
       return;
     }

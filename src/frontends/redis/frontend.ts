@@ -4,6 +4,7 @@ import type { Identity } from '../../model/identity.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { AbsenceWatch } from '../../client/core/watch/absence_watch.js';
 import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import { audiences, type Channels } from './channels.js';
 import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
@@ -77,6 +78,14 @@ export interface OpenTransaction {
   isBroken: boolean;
 }
 
+export interface WatchedKey {
+  readonly database: number;
+  readonly key: Buffer;
+  /** 0 if the key did not exist. `absence` then tells whether it has existed since. */
+  readonly revision: number;
+  absence?: AbsenceWatch;
+}
+
 /** The state and permissions of a connection, as commands see them. connection.ts adds the I/O. */
 export abstract class RedisSession implements RedisCaller {
   readonly frontend: Frontend;
@@ -89,6 +98,8 @@ export abstract class RedisSession implements RedisCaller {
   /** The latest known command, and the time of the latest request on the monotonic clock. */
   lastCommand: string | null = null;
   activeAtMs: number;
+  /** Since when the client has been waiting for replies without a pause, on the same clock. */
+  busySinceMs = 0;
   /** True if the client is another store. */
   isPeer = false;
   /** RESP2 or RESP3. */
@@ -97,8 +108,7 @@ export abstract class RedisSession implements RedisCaller {
   /** Set by CLIENT REPLY. `skip-next` becomes `skip` for the next request, and then `on`. */
   replyMode: 'on' | 'off' | 'skip-next' | 'skip' = 'on';
   transaction: OpenTransaction | null = null;
-  /** The revisions of the watched keys, with 0 for a key that did not exist. */
-  readonly watched = new Map<string, { readonly database: number; readonly key: Buffer; readonly revision: number }>();
+  readonly watched = new Map<string, WatchedKey>();
   /** The number under which the shard leaders count this connection's failed EXECs, or 0 before the first. */
   writerId = 0;
   /** When the retry hold for the latest EXEC ends at the latest, or null if it got none. */
@@ -168,9 +178,14 @@ export abstract class RedisSession implements RedisCaller {
     this.database = 0;
     this.replyMode = 'on';
     this.transaction = null;
-    this.watched.clear();
+    this.unwatch();
     this.unsubscribe();
     this.caller = this.caller.withToken(null);
+  }
+
+  unwatch(): void {
+    for (const { absence } of this.watched.values()) absence?.close();
+    this.watched.clear();
   }
 
   protected unsubscribe(): void {
@@ -243,6 +258,8 @@ export abstract class RedisSession implements RedisCaller {
       this.frontend.queues.submit({
         ...extras,
         keys: [],
+        namedKeys: keys,
+        waitingSinceMs: this.busySinceMs,
         slots: distinctSlots(keys),
         database: this.database,
         isExclusive: true,

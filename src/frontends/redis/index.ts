@@ -25,7 +25,8 @@
  * - notifications/: keyspace notifications. settings.ts: the settings that CONFIG SET changes.
  * - monitoring/: the figures of INFO and SLOWLOG.
  * - index_builds.ts: adds rank indexes to the sorted sets of earlier cluster versions.
- * - pipeline_queue.ts, shard_probes.ts: keep the commands of a pipeline away from unavailable shards.
+ * - pipeline_queue.ts: runs the commands of a pipeline in order.
+ * - parked_tasks.ts: keeps the commands for an unavailable shard out of the slot queues.
  * - shared_rows.ts: predicts the keys for which the runs of a script compete.
  * - waiters.ts: clients that are blocked until a collection has elements.
  *

@@ -68,14 +68,17 @@ export const sharedCommandsMax = 128;
 export const concurrentReadsMax = 16;
 /** The total time of a command, including a script's run time and the retries after conflicts. */
 export const commandMsMax = 120_000;
-/** How long a command waits for a shard that does not respond. */
+/** How long a command waits for a shard that does not respond, or for the keyspace to exist. */
 export const requestMsMax = 10_000;
-/** How long a probe's response counts. A pipeline can include a shard that has failed for this long. */
-export const shardRespondedMsMax = 500;
-/** How long a command whose shards have responded waits for the probes of the commands behind it. */
-export const probesWaitMs = 20;
-/** After a batch has failed, its commands run again if their shards respond within this time. */
-export const probesAfterFailureMs = 1_000;
+/** The interval at which waiting commands are compared with the shards that do not respond. */
+export const parkingCheckMs = 50;
+/** How often a command releases its keys for such a shard. It then keeps them, as the shard is only slow. */
+export const interruptionsMax = 4;
+/** The pipelined reads of single rows that run together, and the time after which they run one by one. */
+export const readRunCommandsMax = 512;
+export const readRunMsMax = 2_000;
+/** The error replies to a connection for which the store is not ready. It is closed after them. */
+export const unreadyRepliesMax = 128;
 /** A key row has a prefix of 4 bytes, including the slot. An element row has 10 more around the key. */
 export const redisKeyBytesMax: number = keyBytesMax - 4;
 /**

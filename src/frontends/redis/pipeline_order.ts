@@ -1,5 +1,8 @@
-/** How a command can affect other clients. A `message`, such as PUBLISH, changes no key. */
-export type CommandEffect = 'read' | 'write' | 'script' | 'message';
+/**
+ * How a command keeps its place in a pipeline. A `message`, such as PUBLISH, uses no key. A command on keys
+ * is `unordered` if the store is configured to keep its order only within each slot.
+ */
+export type CommandEffect = 'ordered' | 'unordered' | 'script' | 'message';
 
 /** A request whose reply is undefined until the command has finished. */
 interface Outcome {
@@ -7,24 +10,27 @@ interface Outcome {
 }
 
 /**
- * Keeps the commands of one connection in order, so that no client sees the effect of a command before that
- * of an earlier one. The unfinished commands of a connection always form one run:
+ * Keeps the commands of one connection in order, so that their effects and replies are those of running them
+ * one after the other. The unfinished commands of a connection always form one run:
  *
- * - `reads` run concurrently, and so do `messages`, which the connections between the stores keep in order.
- * - A `write` that is alone in the pipeline takes the fast path of its slot.
- * - `queued` commands join a queue of the connection, and its batches commit as transactions.
+ * - `messages` run concurrently, because the connections between the stores keep them in order.
+ * - A command that is `alone` in the pipeline takes the fast path of its slot, and so do `unordered` ones.
+ * - `queued` commands join the queue of the connection (pipeline_queue.ts).
  *
  * A command that does not fit the current run waits until that run has finished.
  */
 export class PipelineOrder {
-  #run: 'reads' | 'messages' | 'write' | 'queued' = 'reads';
-  /** The latest command that is not a read. */
-  #lastChange: Outcome | null = null;
+  #run: 'unordered' | 'messages' | 'alone' | 'queued' = 'unordered';
+  /** The latest command that is not `unordered`. */
+  #lastOrdered: Outcome | null = null;
+  /** True if unordered commands have joined the queue behind it. Later ones must not overtake them. */
+  #hasFollowers = false;
 
   /** Whether the command can start although earlier commands are unfinished. */
   fits(effect: CommandEffect): boolean {
     if (effect === 'message') return this.#run === 'messages';
-    return this.#run === 'queued' || (effect === 'read' && !this.#isChanging);
+    if (effect === 'unordered' && !this.#isOrdering) return !this.#hasFollowers;
+    return this.#run === 'queued';
   }
 
   /**
@@ -32,17 +38,18 @@ export class PipelineOrder {
    * always does, because it may use keys that it does not declare.
    */
   start(effect: CommandEffect, outcome: Outcome, isAlone: boolean): boolean {
-    if (effect === 'read') {
-      if (!this.#isChanging) this.#run = 'reads';
+    this.#hasFollowers = effect === 'unordered' && this.#isOrdering;
+    if (effect === 'unordered') {
+      if (!this.#hasFollowers) this.#run = 'unordered';
     } else {
-      this.#run = effect === 'message' ? 'messages' : effect === 'write' && isAlone ? 'write' : 'queued';
-      this.#lastChange = outcome;
+      this.#run = effect === 'message' ? 'messages' : effect === 'ordered' && isAlone ? 'alone' : 'queued';
+      this.#lastOrdered = outcome;
     }
     return this.#run === 'queued';
   }
 
-  get #isChanging(): boolean {
-    if (this.#lastChange?.reply !== undefined) this.#lastChange = null;
-    return this.#lastChange !== null;
+  get #isOrdering(): boolean {
+    if (this.#lastOrdered?.reply !== undefined) this.#lastOrdered = null;
+    return this.#lastOrdered !== null;
   }
 }

@@ -1,105 +1,136 @@
-import { type Runtime, within } from '../../base/runtime.js';
-import type { SkerryError } from '../../client/index.js';
-import { knownRows } from './batch_run.js';
-import { slots as slotCount } from './data/rows.js';
-import { probesWaitMs, sharedCommandsMax } from './limits.js';
-import { type SlotQueues, type Task, toErrorReply } from './slot_queues.js';
+import { Fifo } from '../../base/fifo.js';
+import { inMicrotask } from '../../base/microtask.js';
+import { must } from '../../base/assert.js';
+import type { Runtime } from '../../base/runtime.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { keyRowIn, slots as slotCount } from './data/rows.js';
+import { readRunCommandsMax, readRunMsMax, redisKeyBytesMax, sharedCommandsMax } from './limits.js';
+import { replyToRead, type SlotQueues, type Task, toErrorReply } from './slot_queues.js';
+import type { BlockedClients } from './waiters.js';
 
 interface WaitingTask {
   readonly task: Task;
-  /** The rows of the keys that the command names. */
-  readonly rows: readonly Buffer[];
+  /** The row of a command that reads nothing else, or null. */
+  readonly row: Buffer | null;
   readonly onSubmitted: () => void;
-  /** Set if one of its shards has not responded. */
-  error: SkerryError | null;
 }
 
+interface PipelineHost {
+  readonly runtime: Runtime;
+  readonly client: KeyspaceClient;
+  readonly queues: SlotQueues;
+  readonly waiters: BlockedClients;
+}
+
+const readRunOptions = { timeoutMs: readRunMsMax } as const;
+
 /**
- * The queue of one connection's ordered commands. A command in the slot queues delays all later commands for
- * its slots, and fails with its batch. It therefore waits here until its shards are known to respond, and
- * until it fits into the connection's next batch. An unavailable shard then delays only this connection.
+ * The queue of one connection's ordered commands. It runs them in two ways, which never overlap:
+ *
+ * - Consecutive commands that each read one row, such as GET, form a run. The client reads its rows
+ *   concurrently and proves their order, without a transaction.
+ * - All other commands, and the reads behind them, join the slot queues and commit in batches. A command
+ *   there delays all later ones for its slots, so it waits here until it fits into the next batch.
  */
 export class PipelineQueue {
-  readonly #queues: Pick<SlotQueues, 'submit' | 'probes'>;
-  readonly #runtime: Runtime;
+  readonly #host: PipelineHost;
   /** The connection's number among the slots. */
   readonly #slot: number;
-  readonly #waiting: WaitingTask[] = [];
+  readonly #waiting = new Fifo<WaitingTask>();
   /** The number of unfinished commands in the slot queues. */
   #submitted = 0;
-  /** The rows of an unfinished command that was submitted without a probe, because it was alone. */
-  #unprobedRows: readonly Buffer[] = [];
-  #isProbing = false;
+  #isReading = false;
+  #willAdvance = false;
+  /** It shrinks when reads have to be repeated, which bounds the wasted work. */
+  #runLength = readRunCommandsMax;
 
-  constructor(queues: Pick<SlotQueues, 'submit' | 'probes'>, runtime: Runtime, connectionId: number) {
-    this.#queues = queues;
-    this.#runtime = runtime;
+  constructor(host: PipelineHost, connectionId: number) {
+    this.#host = host;
     this.#slot = slotCount + connectionId;
   }
 
-  /** `isAlone` says that the connection has no other request. Such a command does not wait for a probe. */
-  add(task: Task, keys: readonly Buffer[], isAlone: boolean, onSubmitted: () => void): void {
-    const waiting = { task, rows: knownRows({ keys, database: task.database ?? 0 }), onSubmitted, error: null };
-    if (isAlone) {
-      this.#unprobedRows = waiting.rows;
-      this.#submit(waiting);
-    } else if (this.#waiting.push(waiting) === 1) this.#advance();
+  add(task: Task, onSubmitted: () => void): void {
+    this.#waiting.push({ task, row: findReadRow(task), onSubmitted });
+    this.#advanceSoon();
   }
 
-  /** `probed` is a command whose probes have just finished. They count however long they took. */
-  #advance(probed?: WaitingTask): void {
-    while (!this.#isProbing && this.#submitted < sharedCommandsMax) {
-      const [next] = this.#waiting;
-      if (next === undefined) return;
-      if (next.error !== null) {
-        // The connection takes a finished command to mean that the earlier ones have finished too.
-        if (this.#submitted > 0) return;
-        this.#waiting.shift();
-        next.task.settle(toErrorReply(next.error));
-      } else if (next === probed || (this.#areResponsive(this.#unprobedRows) && this.#areResponsive(next.rows))) {
-        this.#waiting.shift();
-        this.#submit(next);
-      } else void this.#probe(next);
-    }
+  /** A read must not overtake the blocked clients that an earlier push has woken. */
+  #maySkipQueues({ slots }: Task): boolean {
+    const { queues, waiters } = this.#host;
+    return !waiters.isServing || slots.every((slot) => queues.isIdle(slot));
   }
 
-  #areResponsive(rows: readonly Buffer[]): boolean {
-    return rows.every((row) => this.#queues.probes.isResponsive(row));
-  }
-
-  /** Probes for all waiting commands together, so that those of an unavailable shard fail together. */
-  async #probe(next: WaitingTask): Promise<void> {
-    this.#isProbing = true;
-    // The rest of the pipeline arrives in the same task of the event loop.
-    await Promise.resolve();
-    const { probes } = this.#queues;
-    const findError = async (rows: readonly Buffer[]): Promise<SkerryError | null> => {
-      const errors = await Promise.all(rows.filter((row) => !probes.isResponsive(row)).map((row) => probes.probe(row)));
-      return errors.find((error) => error !== null) ?? null;
-    };
-    const all = this.#waiting.map(async (waiting) => {
-      // Another probe would only wait for the same shard again.
-      if (waiting.error !== null) return;
-      const error = await findError(waiting.rows);
-      waiting.error ??= error;
+  /** The rest of a pipeline, and the other replies of a batch, arrive in the same task of the event loop. */
+  #advanceSoon(): void {
+    if (this.#willAdvance || this.#waiting.length === 0) return;
+    this.#willAdvance = true;
+    inMicrotask(() => {
+      this.#willAdvance = false;
+      this.#advance();
     });
-    await Promise.all([all[0], findError(this.#unprobedRows)]);
-    // Otherwise each response would start a batch of its own.
-    await within(this.#runtime, probesWaitMs, Promise.all(all));
-    this.#isProbing = false;
-    this.#advance(next);
   }
 
-  #submit({ task, rows, onSubmitted }: WaitingTask): void {
+  #advance(): void {
+    const { first } = this.#waiting;
+    if (first === undefined || this.#isReading) return;
+    if (first.row !== null && this.#submitted > 0) return;
+    const run: WaitingTask[] = [];
+    for (let next = this.#waiting.first; next?.row && this.#maySkipQueues(next.task); next = this.#waiting.first) {
+      run.push(next);
+      this.#waiting.shift();
+    }
+    if (run.length > 0) void this.#read(run);
+    else while (this.#waiting.length > 0 && this.#submitted < sharedCommandsMax) this.#submitNext();
+  }
+
+  async #read(run: WaitingTask[]): Promise<void> {
+    this.#isReading = true;
+    while (run.length > 0) {
+      const part = run.slice(0, this.#runLength);
+      const served = (await this.#readTogether(part)) || (await this.#readAlone(must(part[0], 'a read').task));
+      this.#runLength = Math.min(2 * (served < part.length ? served : this.#runLength), readRunCommandsMax);
+      run.splice(0, served);
+    }
+    this.#isReading = false;
+    this.#advance();
+  }
+
+  /** Replies to the first of these reads, and returns their number. */
+  async #readTogether(part: readonly WaitingTask[]): Promise<number> {
+    const { client, runtime } = this.#host;
+    const unresponsive = client.unresponsiveShards();
+    const rows = part.map(({ row }) => must(row, 'the row of a read'));
+    const unavailable = unresponsive.size === 0 ? -1 : rows.findIndex((row) => unresponsive.has(client.shardOf(row)));
+    if (unavailable !== -1) rows.length = unavailable;
+    if (rows.length <= 1) return 0;
+    const replies = await client.getInOrder(rows, readRunOptions).then(
+      (found) => found.map((row, at) => replyToRead(must(part[at], 'a read').task, row, runtime.wallMs())),
+      (error: unknown) => [toErrorReply(error)],
+    );
+    for (const [at, reply] of replies.entries()) part[at]?.task.settle(reply);
+    return replies.length;
+  }
+
+  async #readAlone(task: Task): Promise<1> {
+    task.settle(await new Promise((settle) => this.#host.queues.submit({ ...task, settle })));
+    return 1;
+  }
+
+  #submitNext(): void {
+    const { task, onSubmitted } = must(this.#waiting.shift(), 'a waiting command');
     this.#submitted++;
     const settle: Task['settle'] = (reply) => {
       this.#submitted--;
-      this.#unprobedRows = [];
       task.settle(reply);
-      this.#advance();
+      this.#advanceSoon();
     };
     const slots = [...task.slots, this.#slot];
-    this.#queues.submit({ ...task, slots, namedRows: rows, isOrdered: true, single: undefined, settle });
+    this.#host.queues.submit({ ...task, slots, isOrdered: true, single: undefined, settle });
     onSubmitted();
   }
+}
+
+function findReadRow({ single, slots: [slot = 0], database = 0 }: Task): Buffer | null {
+  const key = single?.command.readRow === undefined ? undefined : single.args[0];
+  return key === undefined || key.length > redisKeyBytesMax ? null : keyRowIn(slot, key, database);
 }

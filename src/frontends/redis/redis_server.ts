@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import type { Logger } from '../../base/logger.js';
-import { type Runtime, within } from '../../base/runtime.js';
+import { type Runtime, type TimerHandle, within } from '../../base/runtime.js';
 import { KeyspaceOpener, type KeyspaceOptions } from '../../client/core/open_keyspace.js';
 import { lingerMs } from '../../net/transport/limits.js';
 import { withPort } from '../../net/transport/port/host_port.js';
@@ -31,6 +31,7 @@ import { ScriptThreads } from './scripts/script_threads.js';
 import { Scripts } from './scripts/scripts.js';
 import { Settings } from './settings.js';
 import { SlotQueues } from './slot_queues.js';
+import { rejectUnlessServed } from './unready_connection.js';
 import { BlockedClients } from './waiters.js';
 
 export interface RedisServerOptions {
@@ -59,14 +60,17 @@ export interface RedisServerOptions {
 }
 
 /**
- * A store's Redis listener. Clients can connect immediately, and their requests wait until the cluster is
- * usable.
+ * A store's Redis listener. Clients can connect immediately, and their requests wait up to requestMsMax for
+ * the cluster to become usable.
  */
 export class RedisServer {
   readonly #options: RedisServerOptions;
   readonly #server: SocketServer;
   readonly #keyspace: KeyspaceOpener;
-  readonly #frontend: Promise<Frontend>;
+  /** null until the store can serve clients. */
+  #frontend: Frontend | null = null;
+  readonly #unserved = new Map<Socket, TimerHandle>();
+  #unreadyCause = 'this store does not know the time of its cluster yet; see `skerry cluster health`';
   /** Functions that stop the components that open() has started. */
   readonly #stopFunctions: (() => void)[] = [];
   readonly #connections = new Map<Connection, Socket>();
@@ -85,13 +89,13 @@ export class RedisServer {
       { splitKeys: evenSplitKeys(shardsFirst) },
       logger,
     );
-    this.#frontend = this.#open();
+    void this.#open().then((frontend) => this.#serveAll(frontend));
   }
 
   /** @throws AddressInUseError, BindError */
   static async start(options: RedisServerOptions): Promise<RedisServer> {
     const { address, tls, logger } = options;
-    const accept = (socket: Socket): void => void one.#accept(socket);
+    const accept = (socket: Socket): void => one.#accept(socket);
     const one: RedisServer = new RedisServer(options, await SocketServer.start({ address, tls, logger, accept }));
     return one;
   }
@@ -125,7 +129,7 @@ export class RedisServer {
     await this.#keyspace.close();
   }
 
-  async #accept(socket: Socket): Promise<void> {
+  #accept(socket: Socket): void {
     const rejection = checkPeerCertificate(socket, this.#options.tls);
     if (rejection !== null) {
       // A socket with unread input never closes.
@@ -133,8 +137,29 @@ export class RedisServer {
       this.#linger(socket);
       return;
     }
-    const frontend = await this.#frontend;
-    if (socket.destroyed) return;
+    socket.once('finish', () => this.#linger(socket));
+    if (this.#frontend !== null) {
+      this.#serve(socket, this.#frontend);
+      return;
+    }
+    const rejecting = rejectUnlessServed(socket, this.#options.runtime, () => this.#unreadyCause);
+    this.#unserved.set(socket, rejecting);
+    socket.once('close', () => {
+      rejecting.cancel();
+      this.#unserved.delete(socket);
+    });
+  }
+
+  #serveAll(frontend: Frontend): void {
+    this.#frontend = frontend;
+    for (const [socket, rejecting] of this.#unserved) {
+      rejecting.cancel();
+      if (socket.writable) this.#serve(socket, frontend);
+    }
+    this.#unserved.clear();
+  }
+
+  #serve(socket: Socket, frontend: Frontend): void {
     frontend.statistics.connections++;
     const id = this.#options.storeId * clientIdsPerStore + this.#nextId++;
     const connection = new Connection(frontend, id, socket, getSocketIdentity(socket));
@@ -142,10 +167,12 @@ export class RedisServer {
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));
     socket.once('end', () => connection.onInputEnd());
-    socket.once('finish', () => this.#linger(socket));
     socket.on('drain', () => connection.handleHeld());
     socket.once('close', () => {
       this.#connections.delete(connection);
+      // A socket that was paused may still have requests that arrived before it was reset.
+      const unread = socket.removeAllListeners('data').pause().read() as Buffer | null;
+      if (unread !== null) connection.receive(unread);
       connection.onClose();
     });
   }
@@ -159,7 +186,11 @@ export class RedisServer {
   async #open(): Promise<Frontend> {
     const { tls, cluster, runtime, logger, admit, storeId, advertiseAddress, redirects } = this.#options;
     await this.#options.clockVerified;
+    this.#unreadyCause =
+      `the keyspace ${cluster.keyspace} cannot be used yet (see the log of this store). Creating it needs stores ` +
+      `on three hosts; with fewer, run \`skerry keyspace create ${cluster.keyspace} --replicas 1\``;
     const client = await this.#keyspace.opened;
+    this.#unreadyCause = 'this store is reading its Redis settings; reconnect and retry';
     const address = withPort(advertiseAddress, this.port);
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);
     const garbage = new GarbageCollector(client, runtime, logger);

@@ -1,7 +1,13 @@
 import { MemoryAccount } from '../../base/memory_account.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import { must } from '../../base/assert.js';
-import { within } from '../../base/runtime.js';
+import { inMicrotask } from '../../base/microtask.js';
+import type { TimerHandle } from '../../base/runtime.js';
+import {
+  failFastSignal,
+  findUnresponsiveShard,
+  unresponsiveShardError,
+} from '../../client/core/router/unresponsive_shards.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
@@ -10,10 +16,10 @@ import type { RedisCommand } from './commands/command.js';
 import { commandMemoryLimit } from './data/memory_budget.js';
 import { keyRowIn, type RedisRow } from './data/rows.js';
 import { checkWritable } from './data/version_checks.js';
-import { commandMsMax, probesAfterFailureMs, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
+import { commandMsMax, parkingCheckMs, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
-import { ShardProbes } from './shard_probes.js';
+import { type ParkableTask, ParkedTasks } from './parked_tasks.js';
 import { SharedRows } from './shared_rows.js';
 import { incompleteReason, readOnlyReason } from '../../model/mirror_state.js';
 
@@ -42,11 +48,7 @@ interface Put {
 }
 
 /** A command, or several commands that are applied atomically. */
-export interface Task extends BatchTask {
-  /** The queues that the task joins. A number above those of the slots stands for a connection. */
-  readonly slots: readonly number[];
-  /** The rows of all keys that an ordered command names, including those that it only writes. */
-  readonly namedRows?: readonly Buffer[];
+export interface Task extends BatchTask, ParkableTask {
   /** True if the task must not be batched with others. */
   readonly isExclusive?: boolean;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
@@ -73,18 +75,24 @@ export interface Task extends BatchTask {
  * waits join the batch, so that one reservation serves all clients of this store.
  *
  * A command that only reads or only replaces the row of one key needs no transaction.
+ *
+ * A batch that meets an unresponsive shard is interrupted, unless its commit may have been applied. Its
+ * commands for that shard are parked, and the others run again.
  */
 export class SlotQueues {
-  readonly probes: ShardProbes;
   readonly #options: BatchOptions;
   readonly #waiting = new Map<number, Task[]>();
   readonly #busy = new Set<number>();
   readonly #sharedRows = new SharedRows();
+  readonly #running = new Set<Batch>();
+  readonly #parked: ParkedTasks<Task>;
+  #checkTimer: TimerHandle | null = null;
+  #nextSequence = 0;
   #puts: Put[] = [];
 
   constructor(options: BatchOptions) {
     this.#options = options;
-    this.probes = new ShardProbes(options.client, options.runtime);
+    this.#parked = new ParkedTasks(options.client, options.runtime);
   }
 
   submit(task: Task): void {
@@ -92,25 +100,68 @@ export class SlotQueues {
       void this.#run([task]).then(([reply = null]) => task.settle(reply));
       return;
     }
+    task.sequence = this.#nextSequence++;
+    if (this.#parked.isActive && !this.#admit(task)) return;
     const { single, slots } = task;
     const first = must(slots[0], 'a task has a slot');
     if (single !== undefined && this.#runNow(single, first, task)) return;
-    for (const slot of slots) {
+    this.#enqueue(task);
+    // The rest of the pipeline arrives in the same task of the event loop, and can then join the batch.
+    if (task.isOrdered === true) void Promise.resolve().then(() => this.#start(first));
+    else this.#start(first);
+    if (this.#waiting.size > 0) this.#checkLater();
+  }
+
+  isIdle(slot: number): boolean {
+    return !this.#busy.has(slot) && !this.#waiting.has(slot);
+  }
+
+  #enqueue(task: Task): void {
+    for (const slot of task.slots) {
       const queue = this.#waiting.get(slot);
       if (queue === undefined) this.#waiting.set(slot, [task]);
       else queue.push(task);
     }
-    // The rest of the pipeline arrives in the same task of the event loop, and can then join the batch.
-    if (task.isOrdered === true) void Promise.resolve().then(() => this.#start(first));
-    else this.#start(first);
+  }
+
+  /** Returns false if the task was parked or has failed, because a shard does not respond. */
+  #admit(task: Task): boolean {
+    const verdict = this.#parked.admit(task);
+    if (verdict === 'runnable') return true;
+    if (verdict === 'parked') this.#checkLater();
+    // The reply may submit another task, which must not overtake those that are being admitted.
+    else inMicrotask(() => task.settle(toErrorReply(unresponsiveShardError(verdict))));
+    return false;
+  }
+
+  #checkLater(): void {
+    this.#checkTimer ??= this.#options.runtime.after(parkingCheckMs, () => {
+      this.#checkTimer = null;
+      if (this.#parked.isActive) this.#readmit([]);
+      else if (this.#waiting.size > 0) this.#checkLater();
+    });
+  }
+
+  /** Decides again for all tasks that are not running whether they are queued or parked, in their order. */
+  #readmit(interrupted: readonly Task[]): void {
+    const tasks = [
+      ...interrupted,
+      ...new Set([...this.#waiting.values()].flat()),
+      ...this.#parked.takeAll(this.#running),
+    ];
+    this.#waiting.clear();
+    for (const task of tasks.sort((a, b) => (a.sequence ?? 0) - (b.sequence ?? 0))) {
+      if (this.#admit(task)) this.#enqueue(task);
+    }
+    for (const slot of [...this.#waiting.keys()]) this.#start(slot);
+    if (this.#waiting.size > 0) this.#checkLater();
   }
 
   /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
   #runNow({ command: { readRow, put }, args }: SingleRow, slot: number, task: Task): boolean {
     const { database = 0, settle } = task;
     const [key] = args;
-    if (key === undefined || key.length > redisKeyBytesMax || this.#busy.has(slot) || this.#waiting.has(slot))
-      return false;
+    if (key === undefined || key.length > redisKeyBytesMax || !this.isIdle(slot)) return false;
     const { client, runtime } = this.#options;
     const rowKey = keyRowIn(slot, key, database);
     const found = readRow && client.getEntryNow(rowKey);
@@ -188,9 +239,12 @@ export class SlotQueues {
     const batch: Batch = { tasks: [], slots: new Set() };
     if (!this.#tryAdd(batch, first)) return;
     this.#fill(batch, () => true);
+    this.#running.add(batch);
     void this.#run(batch.tasks, false, () => this.#extendBatch(batch)).then((replies) => {
       for (const one of batch.slots) this.#busy.delete(one);
-      for (const [at, task] of batch.tasks.entries()) task.settle(replies[at] ?? null);
+      this.#running.delete(batch);
+      if (replies.length < batch.tasks.length) this.#readmit(batch.tasks.slice(replies.length));
+      for (const [at, reply] of replies.entries()) batch.tasks[at]?.settle(reply);
       for (const one of batch.slots) this.#start(one);
     });
   }
@@ -221,7 +275,8 @@ export class SlotQueues {
     const first = must(tasks[0], 'a batch has a task');
     const addNext = (slot: number): boolean => {
       const next = this.#waiting.get(slot)?.[0];
-      return next !== undefined && mayShareBatch(first, next) && isWanted(next) && this.#tryAdd(batch, next);
+      if (next === undefined || this.#parked.runsAlone(first) || this.#parked.runsAlone(next)) return false;
+      return mayShareBatch(first, next) && isWanted(next) && this.#tryAdd(batch, next);
     };
     while (tasks.length < sharedCommandsMax && tasks.at(-1)?.slots.some(addNext) === true);
     return tasks.length > count;
@@ -239,21 +294,27 @@ export class SlotQueues {
     return this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
   }
 
-  /** Never rejects: every task gets a reply. `extend` may append to `tasks` before each attempt. */
+  /**
+   * Never rejects. The tasks after the last reply were interrupted, and have had no effect. `extend` may
+   * append to `tasks` before each attempt.
+   */
   async #run(tasks: readonly Task[], writesAhead = false, extend?: () => boolean): Promise<Reply[]> {
     try {
       return await (this.#readSameRow(tasks) ?? this.#transact(tasks, writesAhead, extend));
     } catch (error) {
       // A key that was only predicted must not fail the next runs too.
       for (const task of tasks) this.#sharedRows.record(task, []);
+      const shardId = findUnresponsiveShard(error);
+      if (shardId !== null) {
+        this.#parked.recordInterruption(tasks, shardId);
+        return [];
+      }
       // On a standby, a write must not fail the reads that share its batch.
       const isClusterError =
         error instanceof SkerryError &&
         !commandErrorCodes.has(error.code) &&
         error.details['reason'] !== readOnlyReason;
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
-      const hasTimedOut = isClusterError && error.code === 'DEADLINE_EXCEEDED';
-      if (hasTimedOut && tasks.length > 1 && tasks[0]?.isOrdered === true) return this.#runAvailable(tasks, error);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
       return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => toErrorReply(error));
     }
@@ -262,25 +323,12 @@ export class SlotQueues {
   /** Runs the tasks of an uncommitted batch one by one, so that a failing task does not fail the others. */
   async #runEach(tasks: readonly Task[]): Promise<Reply[]> {
     const replies: Reply[] = [];
-    for (const task of tasks) replies.push(...(await this.#run([task])));
+    for (const task of tasks) {
+      const [reply] = await this.#run([task]);
+      if (reply === undefined) break;
+      replies.push(reply);
+    }
     return replies;
-  }
-
-  /** Runs a batch that has timed out without effect again, without the tasks whose shards do not respond. */
-  async #runAvailable(tasks: readonly Task[], error: SkerryError): Promise<Reply[]> {
-    const responsive = new Set<Task>();
-    const probing = tasks.map(async (task) => {
-      const errors = await Promise.all((task.namedRows ?? []).map((row) => this.probes.probe(row)));
-      if (errors.every((one) => one === null)) responsive.add(task);
-    });
-    await within(this.#options.runtime, probesAfterFailureMs, Promise.all(probing));
-    const rest = tasks.filter((task) => responsive.has(task));
-    // If all shards respond, the cause is unknown, and another attempt could double the delay.
-    const replies = rest.length === 0 || rest.length === tasks.length ? [] : await this.#run(rest);
-    return tasks.map((task): Reply => {
-      const reply: Reply | undefined = replies[rest.indexOf(task)];
-      return reply === undefined ? toErrorReply(error) : reply;
-    });
   }
 
   /** Serves a batch with one plain read, if all its commands only read the same row. */
@@ -290,8 +338,14 @@ export class SlotQueues {
     const [key] = rows;
     if (key === undefined || rows.length < tasks.length || !rows.every((row) => row.equals(key))) return null;
     const { client, runtime } = this.#options;
-    const reading = client.getEntry(key, plainReadOptions);
+    const reading = client.getEntry(key, { ...plainReadOptions, signal: this.#chooseSignal(tasks) });
     return reading.then((row) => tasks.map((task) => replyToRead(task, row, runtime.wallMs())));
+  }
+
+  #chooseSignal(tasks: readonly Task[]): AbortSignal | undefined {
+    return tasks.every((task) => task.hasRetryHold !== true && this.#parked.mayInterrupt(task))
+      ? failFastSignal
+      : undefined;
   }
 
   async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => boolean): Promise<Reply[]> {
@@ -308,6 +362,8 @@ export class SlotQueues {
         keys: isReadOnly ? undefined : tasks.flatMap((task) => [...knownRows(task), ...this.#sharedRows.predict(task)]),
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
+        signal: this.#chooseSignal(tasks),
+        allowUnlockedRanges: tasks[0]?.checked !== undefined,
         isIndependent: true,
         checked: tasks[0]?.checked,
       },
@@ -318,7 +374,7 @@ export class SlotQueues {
   }
 }
 
-function replyToRead({ single }: Task, row: RedisRow | null, nowMs: number): Reply {
+export function replyToRead({ single }: Task, row: RedisRow | null, nowMs: number): Reply {
   const { command, args } = must(single, 'a command on one row');
   try {
     return must(command.readRow, 'a command that reads one row')(row, args, nowMs);

@@ -19,6 +19,8 @@ export const waitElsewhere = new RedisError('UNBLOCKED this store is shutting do
 
 /** The handle of a blocking command in progress. */
 export interface BlockedCommand {
+  /** False until the first attempt has found nothing. */
+  readonly hasBlocked: () => boolean;
   /** Call it when the client disconnects. An element that is being taken is put back. */
   readonly cancel: () => void;
   /**
@@ -36,6 +38,7 @@ interface Waiter {
   readonly group: string | undefined;
   /** The rows of the keys that it blocks on. */
   readonly rows: readonly Buffer[];
+  readonly namedKeys: readonly Buffer[];
   readonly slots: readonly number[];
   readonly database: number;
   readonly settle: (reply: Reply) => void;
@@ -120,6 +123,7 @@ export class BlockedClients {
       args,
       group: waiting.group?.(args),
       rows,
+      namedKeys: keys,
       slots: distinctSlots(keys),
       database,
       settle,
@@ -131,7 +135,11 @@ export class BlockedClients {
     this.#attempt(waiter, true);
     if (timeoutMs > 0)
       waiter.timer = this.#runtime.after(Math.min(timeoutMs, waitingMsMax), () => this.#expire(waiter));
-    return { cancel: () => this.#end(waiter, waiting.nothing), unblock: (error) => this.#expire(waiter, error) };
+    return {
+      hasBlocked: () => waiter.isBlocked,
+      cancel: () => this.#end(waiter, waiting.nothing),
+      unblock: (error) => this.#expire(waiter, error),
+    };
   }
 
   /**
@@ -156,6 +164,11 @@ export class BlockedClients {
   close(): void {
     this.#isClosed = true;
     for (const { waiters } of [...this.#awaitedKeys.values()]) for (const waiter of [...waiters]) this.#expire(waiter);
+  }
+
+  /** True while an element may be on its way to a client or back to its key. */
+  get isServing(): boolean {
+    return this.#unsettled > 0;
   }
 
   /** Resolves when no element is on its way to a client or back to its key. */
@@ -202,6 +215,7 @@ export class BlockedClients {
     this.#unsettled++;
     this.#queues.submit({
       keys: [],
+      namedKeys: waiter.namedKeys,
       slots: waiter.slots,
       database: waiter.database,
       // A disconnected client must not take an element.

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createConnection } from 'node:net';
+import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { type CommandEffect, PipelineOrder } from '../../../src/frontends/redis/pipeline_order.js';
 import { furtherTest } from '../../support/rounds.js';
@@ -21,25 +22,23 @@ function schedule(effects: string): string {
   return steps.join(' ');
 }
 
-t.test('reads, messages and single writes run directly, and everything around a write is queued', async (t) => {
-  t.equal(schedule('write'), 'direct');
-  t.equal(schedule('read read read'), 'direct direct direct');
-  t.equal(schedule('write read write'), 'queued queued queued');
-  t.equal(schedule('read write'), 'direct | direct');
-  t.equal(schedule('read script read'), 'direct | queued queued');
-  t.equal(schedule('write message message read write'), 'queued | direct direct | direct | direct');
+t.test('messages, single commands and unordered commands run directly, and all others are queued', async (t) => {
+  t.equal(schedule('ordered'), 'direct');
+  t.equal(schedule('unordered unordered unordered'), 'direct direct direct');
+  t.equal(schedule('ordered script ordered'), 'queued queued queued');
+  t.equal(schedule('unordered script unordered'), 'direct | queued queued');
+  t.equal(schedule('ordered message message ordered'), 'queued | direct direct | direct');
 });
 
-t.test('reads become concurrent again once the last write has finished', async (t) => {
+t.test('unordered commands become concurrent again once a script and its followers have finished', async (t) => {
   const order = new PipelineOrder();
-  const write: { reply: unknown } = { reply: undefined };
-  order.start('write', write, false);
-  t.equal(order.start('read', { reply: undefined }, false), true);
-  write.reply = null;
-  t.strictSame(
-    [order.fits('read'), order.start('read', { reply: undefined }, false), order.fits('write')],
-    [true, false, false],
-  );
+  const script: { reply: unknown } = { reply: undefined };
+  order.start('script', script, false);
+  t.equal(order.start('unordered', { reply: undefined }, false), true);
+  script.reply = null;
+  t.equal(order.fits('unordered'), false);
+  t.equal(order.start('unordered', { reply: undefined }, false), false);
+  t.strictSame([order.fits('unordered'), order.fits('script')], [true, false]);
 });
 
 t.test('a client at another store sees the effects of a pipeline in order', async (t) => {
@@ -68,4 +67,27 @@ t.test('the received commands of a client that closes without reading are all ap
   const redis = connect();
   t.strictSame([await redis.blpop('done', 30), await redis.get('count')], [['done', '1'], '20']);
   await blocked(redis, 0);
+});
+
+t.test('so are those that arrive while the store has stopped reading the connection', async (t) => {
+  const { cluster, ports, connect } = await redisFor(t);
+  const redis = connect();
+  const socket = createConnection({ port: ports[0] ?? 0, host: '127.0.0.1', noDelay: true });
+  await cluster.stores[0]?.stall();
+  socket.write('MULTI\r\nINCR count\r\nEXEC\r\nINCR count\r\n');
+  await once(socket, 'data');
+  await new Promise((resolve) => socket.write('RPUSH done 1\r\n', resolve));
+  await redis.ping();
+  socket.resetAndDestroy();
+  await redis.ping();
+  await cluster.stores[0]?.start();
+  t.strictSame([await redis.blpop('done', 20), await redis.get('count')], [['done', '1'], '2']);
+});
+
+t.test('after the end of the input, commands run up to the first one that has to block', async (t) => {
+  const { ports, connect } = await redisFor(t);
+  const socket = createConnection({ port: ports[0] ?? 0, host: '127.0.0.1' });
+  socket.end('RPUSH l a\r\nBLPOP l 0\r\nSET before 1\r\nBLPOP l 0\r\nSET after 1\r\n');
+  t.equal((await text(socket)).replaceAll('\r\n', ' '), ':1 *2 $1 l $1 a +OK ');
+  t.strictSame(await connect().mget('before', 'after'), ['1', null]);
 });

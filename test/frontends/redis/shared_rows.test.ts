@@ -13,7 +13,7 @@ t.test('a script queues for the undeclared keys that its last runs have all chan
       announced = [...new Set(options?.keys?.map((row) => String(keyOfRow(row as Buffer))))];
       return client.transaction(body, options);
     };
-    return { transaction } as unknown as KeyspaceClient;
+    return { transaction, unresponsiveShards: () => client.unresponsiveShards() } as unknown as KeyspaceClient;
   });
   const runScript = async (declared: string, ...changed: string[]): Promise<string[]> => {
     const keys = [Buffer.from(declared)];

@@ -77,7 +77,7 @@ t.test('commands that arrive while a batch waits for its keys join it, and do no
       await client.set(keyRow(key, 0), 'new');
       late.push(read(), read());
     };
-    return { transaction } as unknown as KeyspaceClient;
+    return { transaction, unresponsiveShards: () => client.unresponsiveShards() } as unknown as KeyspaceClient;
   });
   const run: Task['run'] = async (keys) => {
     attempts.add(keys.tx);

@@ -1,8 +1,8 @@
 import { retryHoldMsMax } from '../../../base/limits.js';
-import type { OpenTransaction, RedisSession, SessionCommands } from '../frontend.js';
+import type { OpenTransaction, RedisSession, SessionCommands, WatchedKey } from '../frontend.js';
 import type { Keys } from '../data/keys.js';
 import { keyRow } from '../data/rows.js';
-import { timeSliceMs, watchedKeysMax } from '../limits.js';
+import { requestMsMax, timeSliceMs, watchedKeysMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { extractKeys } from './command.js';
@@ -27,7 +27,7 @@ export const transactionCommands: SessionCommands = {
     run: (session) => {
       if (session.transaction === null) throw new RedisError('ERR DISCARD without MULTI');
       session.transaction = null;
-      session.watched.clear();
+      session.unwatch();
       return ok;
     },
   },
@@ -37,7 +37,7 @@ export const transactionCommands: SessionCommands = {
     arity: 1,
     inTransaction: 'queued',
     run: (session) => {
-      session.watched.clear();
+      session.unwatch();
       return ok;
     },
   },
@@ -59,7 +59,27 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
     }
     return ok;
   };
-  return session.onKeys(keys, run, { hasRetryHold: session.hasRetryHold });
+  const reply = await session.onKeys(keys, run, { hasRetryHold: session.hasRetryHold });
+  if (reply === ok) await watchMissingKeys(session);
+  return reply;
+}
+
+async function watchMissingKeys(session: RedisSession): Promise<void> {
+  const { client } = session.frontend;
+  const missing = [...session.watched.values()].filter(({ revision, absence }) => revision === 0 && !absence);
+  const opening = missing.map(async (one) => {
+    one.absence = await client.watchAbsence(keyRow(one.key, one.database), { timeoutMs: requestMsMax });
+    if (session.isClosed) one.absence.close();
+  });
+  // A watch that opened after the reply could miss its UNWATCH.
+  await Promise.allSettled(opening);
+  await Promise.all(opening);
+}
+
+/** A missing key whose watch could not be opened counts as changed. */
+async function hasChanged(keys: Keys, { database, key, revision, absence }: WatchedKey): Promise<boolean> {
+  if ((await keys.inDatabase(database).revision(key)) !== revision) return true;
+  return revision === 0 && absence?.hasChanged !== false;
 }
 
 async function execute(session: RedisSession): Promise<Reply> {
@@ -68,6 +88,18 @@ async function execute(session: RedisSession): Promise<Reply> {
   const watched = [...session.watched.values()];
   session.transaction = null;
   session.watched.clear();
+  try {
+    return await commit(session, transaction, watched);
+  } finally {
+    for (const { absence } of watched) absence?.close();
+  }
+}
+
+async function commit(
+  session: RedisSession,
+  transaction: OpenTransaction,
+  watched: readonly WatchedKey[],
+): Promise<Reply> {
   if (transaction.isBroken) {
     throw new RedisError('EXECABORT Transaction discarded because of previous errors.');
   }
@@ -78,11 +110,12 @@ async function execute(session: RedisSession): Promise<Reply> {
   const run = async (keyAccess: Keys): Promise<Reply> => {
     changed = [];
     await keyAccess.prepare(watched.filter(({ database }) => database === keyAccess.database).map(({ key }) => key));
-    for (const [at, { database, key, revision }] of watched.entries()) {
-      if ((await keyAccess.inDatabase(database).revision(key)) === revision) continue;
+    for (const [at, one] of watched.entries()) {
+      if (!(await hasChanged(keyAccess, one))) continue;
       changed = [at];
       return noArray;
     }
+    for (const { absence } of watched) if (absence !== undefined) keyAccess.tx.requireAbsence(absence);
     const replies = await runAll(keyAccess, transaction, session);
     keyAccess.tx.afterCommit(() => (session.database = keyAccess.database));
     return replies;

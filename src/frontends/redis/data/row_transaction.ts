@@ -3,6 +3,7 @@ import { initialClusterVersion, redisLayoutVersion } from '../../../model/cluste
 import { endOfPrefix, toMapKey } from '../../../model/encoded_key.js';
 import { keyBytesMax } from '../../../base/limits.js';
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
+import type { AbsenceWatch } from '../../../client/core/watch/absence_watch.js';
 import type { ClientMutation, RawTransaction } from '../../../client/index.js';
 import {
   argumentOverheadBytes,
@@ -228,6 +229,11 @@ export class RowTransaction {
   /** Call it once the transaction has committed. */
   runEffects(): void {
     for (const effect of this.#effects) effect();
+  }
+
+  /** Makes the transaction conflict unless the key has stayed missing up to the commit. */
+  requireAbsence(absence: AbsenceWatch): void {
+    this.#transaction.dependOn(absence);
   }
 
   /** Prefetches key rows in one read. */

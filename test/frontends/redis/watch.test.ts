@@ -1,0 +1,81 @@
+import t from 'tap';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { keyRow } from '../../../src/frontends/redis/data/rows.js';
+import type { KvService } from '../../../store/kv/kv_service.js';
+import { until } from '../../placement/support/running_members.js';
+import { redisFor } from './support.js';
+import { WireClient } from './wire_client.js';
+
+t.test('WATCH of a missing key', async (t) => {
+  const { cluster, connect, ports } = await redisFor(t);
+  const [watcher, other] = [connect(), connect()];
+  const commitsAfter = async (change: () => Promise<unknown>): Promise<boolean[]> => {
+    const outcomes: boolean[] = [];
+    for (const command of ['incr', 'get'] as const) {
+      await watcher.watch('k');
+      await change();
+      outcomes.push((await watcher.multi()[command]('count').exec()) !== null);
+    }
+    return outcomes;
+  };
+  const send = (lines: string) => async (): Promise<void> => {
+    for (const [name = '', ...args] of lines.split('; ').map((line) => line.split(' '))) await other.call(name, args);
+  };
+
+  await t.test('aborts if the key has existed meanwhile', async (t) => {
+    for (const lines of [
+      'SET k 1; DEL k',
+      'RPUSH k 1; LPOP k',
+      'SET k 1; FLUSHDB',
+      'FLUSHDB; SADD k 1; RENAME k j',
+      'MULTI; SET k 1; DEL k; EXEC',
+    ]) {
+      t.strictSame(await commitsAfter(send(lines)), [false, false], lines);
+    }
+    t.strictSame(await commitsAfter(() => other.set('k', 1, 'PX', 2_000).then(() => cluster.advance(2_100))), [
+      false,
+      false,
+    ]);
+  });
+
+  await t.test('commits after commands that leave it missing', async (t) => {
+    const harmless =
+      'SET {k}near 1; DEL k; FLUSHDB; LPOP k; LTRIM k 1 0; LREM k 0 a; SREM k a; SPOP k; HDEL k a; ZREM k a; ZPOPMIN k; ZADD k XX 1 a; ZREMRANGEBYSCORE k 0 1; SINTERSTORE k none; RPUSHX k a; XTRIM k MAXLEN 0';
+    for (const line of harmless.split('; ')) t.strictSame(await commitsAfter(send(line)), [true, true], line);
+  });
+
+  await t.test('sees a change just before the commit, and one that a range deletion undoes at once', async (t) => {
+    const client = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis' });
+    const rival = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis' });
+    t.teardown(() => [client, rival].forEach((one) => one.close()));
+    const row = keyRow(Buffer.from('raw'), 0);
+    for (const undo of [() => rival.delete(row), () => rival.deleteRange({ prefix: row })]) {
+      const absence = await client.watchAbsence(row, {});
+      const { value } = await client.transaction(
+        async (transaction) => {
+          if (absence.hasChanged) return 'aborted';
+          transaction.dependOn(absence);
+          transaction.add({ type: 'set', key: keyRow(Buffer.from('result'), 0), value: '1' });
+          await Promise.all([client.set(row, '1'), undo()]);
+          await undo();
+          return 'committed';
+        },
+        { isIndependent: true },
+      );
+      t.equal(value, 'aborted');
+    }
+  });
+
+  await t.test('leaves no watch at the store', async (t) => {
+    const { watches } = cluster.stores[0]?.ownStore as KvService;
+    const before = watches.count;
+    for (const end of ['UNWATCH', 'RESET', 'MULTI\r\nDISCARD', 'MULTI\r\nEXEC', 'MULTI\r\nWRONG\r\nEXEC', 'QUIT']) {
+      const client = new WireClient(ports[0] ?? 0);
+      t.teardown(() => client.close());
+      await client.call('WATCH', 'k', 'k', 'l');
+      t.equal(watches.count, before + 2);
+      client.write(`${end}\r\n`);
+      await until(`${end} has closed the watches`, () => watches.count === before);
+    }
+  });
+});
