@@ -7,6 +7,7 @@ import { checkLimits, checkValues } from './scenarios/arguments.js';
 import { checkOtherDirectory, checkOwnerExit } from './scenarios/embedded.js';
 import { checkCancellations, checkSlowLink, checkUnreadStreams } from './scenarios/flow.js';
 import { checkClosing, checkFrozenHolder, playFrozenHolder } from './scenarios/locks.js';
+import { checkLostQuorum } from './scenarios/lost_quorum.js';
 import { checkOtherCluster } from './scenarios/other_cluster.js';
 import { checkOverload } from './scenarios/overload.js';
 import { checkFrozenClient, checkRecipes } from './scenarios/recipes.js';
@@ -133,6 +134,11 @@ export const guarantees: readonly Guarantee[] = [
     exceptions: { 'Deno KV': noLocks },
     check: checkClosing,
     checkEmbedded: checkClosing,
+  },
+  {
+    text: 'While one shard has no quorum, calls for other keys do not wait for it, and no call outlasts its timeout.',
+    exceptions: { Embedded: noNetwork },
+    check: checkLostQuorum,
   },
   // It comes last, because it enables access control.
   {

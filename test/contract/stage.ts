@@ -51,7 +51,7 @@ export interface Network {
 
 export interface DriverOptions {
   /** The keyspace of the native data model. `large` has one replica of each shard, on the first store. */
-  readonly keyspace?: 'default' | 'large';
+  readonly keyspace?: 'default' | 'large' | 'halves';
   readonly token?: string;
 }
 
