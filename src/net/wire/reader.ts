@@ -17,7 +17,7 @@ export const emptyBytes: Buffer = Buffer.alloc(0);
  * Reads one protobuf message, and the messages nested in it, from a buffer. Every byte string that it returns
  * is a view of that buffer: copy those that you keep for long.
  *
- * All methods throw WireError when the bytes end early or a number exceeds 2^53 - 1.
+ * The methods throw WireError when the bytes end early or a number exceeds 2^53 - 1.
  */
 export class Reader {
   readonly buffer: Buffer;
@@ -84,6 +84,15 @@ export class Reader {
       factor *= 128;
     }
     throw new WireError('a number takes more than ten bytes');
+  }
+
+  /** Accepts every number that skip() accepts, and returns 0 for one above 2^53 - 1. */
+  varintOrZero(): number {
+    const from = this.pos;
+    this.#skipVarint();
+    let value = 0;
+    for (let at = this.pos - 1; at >= from; at--) value = value * 128 + ((this.buffer[at] ?? 0) & 0x7f);
+    return Number.isSafeInteger(value) ? value : 0;
   }
 
   /** An unsigned number below 2^32. */

@@ -182,7 +182,8 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === shardVersionTag) shardVersion = reader.varint();
     else if (tag === mirrorTag) mirror = reader.bytes();
     else if (tag === followsTag) follows = reader.varint();
-    else if (tag === writerTag) writer = reader.varint();
+    // A leader of an earlier release logs this field without checking it, so no value may stop a replica.
+    else if (tag === writerTag) writer = reader.varintOrZero();
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.

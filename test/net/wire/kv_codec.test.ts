@@ -486,3 +486,14 @@ t.test('a mutation without an operation, or with delete set to false, is malform
   });
   t.end();
 });
+
+t.test('every writer that an earlier leader can put into the log is decoded', async (t) => {
+  const decode = (bytes: Uint8Array): number | undefined => wire.decodeWriteCommand(Buffer.from(bytes)).writer;
+  for (const writer of [undefined, 0, 1, 2 ** 32, Number.MAX_SAFE_INTEGER]) {
+    const generated = Buffer.from(gen.WriteCommand.encode(gen.WriteCommand.create({ writer })).finish());
+    t.equal(decode(generated), writer);
+    t.strictSame(wire.encodeWriteCommand(wire.decodeWriteCommand(generated)), generated);
+  }
+  t.equal(decode(Buffer.from('88018080808080808010', 'hex')), 0, '2^53');
+  t.equal(decode(Buffer.from('8801ffffffffffffffffff01', 'hex')), 0, '2^64 - 1');
+});
