@@ -171,7 +171,7 @@ export class Reservations {
 
   /** Counts a failed check or swap, unless its client does that. `respond` may have to wait for a hold. */
   recordConflict(call: KvCall, write: ShardWrite, failedChecks: readonly number[], respond: () => void): void {
-    const attempt = isUnreportedLoss(write, failedChecks) ? toAttempt(call.op.shardId, write) : null;
+    const attempt = isUnreportedLoss(write, failedChecks) ? toAttempt(call.op.shardId, write, failedChecks) : null;
     // The hold would wait behind the claims of its own call.
     this.#releaseClaims(call);
     if (attempt === null) respond();

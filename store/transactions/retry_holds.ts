@@ -14,7 +14,7 @@ export interface Attempt {
   readonly shardId: number;
   /** Names the shard and the writer. */
   readonly writer: string;
-  /** The checked keys. Losses are counted under the first one. */
+  /** The checked keys, beginning with those that have failed. Losses are counted under the first one. */
   readonly keys: ReadonlySet<string>;
   /** A number that changes when the writer has read newer values. With 0, one loss is enough for a hold. */
   readonly version: number;
@@ -35,6 +35,8 @@ interface Hold extends DeadlineEntry {
 interface LossRecord extends DeadlineEntry {
   lostVersion: number;
   wonVersion: number | null;
+  /** A write with a lower version is not the retry. It shares only a passing check with the lost write. */
+  retryVersionMin: number;
   /** The number of versions with which the writer has lost since it last won without a hold. */
   losses: number;
   /** How long its next hold may last. */
@@ -74,7 +76,9 @@ export class RetryHolds {
 
   /** Calls `respond` when the keys are held for the writer, or when it is clear that they will not be. */
   recordLoss(call: KvCall, attempt: Attempt, respond: Hold['respond']): void {
-    const record = this.#getRecord(attempt);
+    const holder = this.#findRecords(attempt.writer, attempt.keys).find(({ holds }) => holds.length > 0);
+    // A second hold, under another one of the keys, would wait for the first.
+    const record = holder ?? this.#getRecord(attempt);
     if (record === null || !this.#countLoss(record, attempt)) respond(false);
     // The hold continues, because a write that was already in the log may have caused this loss.
     else if (record.holds[0]?.grantedMs !== undefined) respond(true);
@@ -92,7 +96,7 @@ export class RetryHolds {
     for (const record of this.#findRecords(writer, keys)) {
       record.wonVersion = version;
       const [hold] = record.holds;
-      if (hold === undefined) record.losses = 0;
+      if (hold === undefined && version >= record.retryVersionMin) record.losses = 0;
       if (hold?.grantedMs === undefined) continue;
       if (this.#runtime.nowMs() - hold.grantedMs < retryHoldMs) record.holdMs = retryHoldMs;
       this.#pause(record, proposedMs - hold.grantedMs);
@@ -117,6 +121,8 @@ export class RetryHolds {
     if (attempt.version === 0) record.losses = lossesBeforeHold;
     else if (attempt.version !== record.lostVersion) record.losses++;
     record.lostVersion = attempt.version;
+    // Only a reported loss can have failed in another shard.
+    record.retryVersionMin = attempt.isReported ? attempt.version : 0;
     return this.#deservesHold(record);
   }
 
@@ -180,6 +186,7 @@ export class RetryHolds {
       expire: () => record.holds.length === 0 && this.#records.delete(name),
       lostVersion: lost.version,
       wonVersion: null,
+      retryVersionMin: 0,
       losses: 1,
       holdMs: retryHoldMs,
       pausedUntilMs: -Infinity,
@@ -201,9 +208,10 @@ export function writerName(shardId: number, writer: number): string {
 }
 
 /** Describes the checks and swaps of existing entries in a write. Returns null if there are none. */
-export function toAttempt(shardId: number, write: ShardWrite): Attempt | null {
+export function toAttempt(shardId: number, write: ShardWrite, failedChecks: readonly number[] = []): Attempt | null {
   const { checks = [] } = write.command;
-  const keys = write.checkKeys.filter((_, at) => checks[at]?.revision !== 0);
+  const existing = write.checkKeys.filter((_, at) => checks[at]?.revision !== 0);
+  const keys = [...failedChecks.flatMap((at) => write.checkKeys[at] ?? []), ...existing];
   let version = Math.max(1, ...checks.map(({ revision }) => revision));
   for (const [at, mutation] of write.mutations.entries()) {
     if (mutation.kind !== 'swap' || mutation.expected === null) continue;

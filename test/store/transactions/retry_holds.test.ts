@@ -1,4 +1,5 @@
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { retryHoldMs } from '../../../src/base/limits.js';
 import { ReserveStep, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import { OpKind, type WriteCommand } from '../../../src/net/wire/kv_codec.js';
@@ -43,6 +44,18 @@ await t.test('the leader holds a key for a session that has lost twice', async (
   t.notOk(await isDelayed(put(rival)), 'a repeated check is one loss');
   await lose(2);
   t.notOk(await isDelayed(put(loser)));
+  t.ok(await isDelayed(put(rival)));
+});
+
+await t.test('a write that shares only a passing check neither clears losses nor ends a hold', async (t) => {
+  await world.write(leader, [set('guard', '')], { sessionId: rival, sequence: ++sequence });
+  const { state } = must(world.store(leader).store.replicas.machine(1), 'the shard');
+  const guard = { key: Buffer.from('guard'), revision: state.clock.revision };
+  for (const later of [1, 2]) {
+    await lose(0, { checks: [guard, { key, revision: guard.revision + later }] });
+    const head = { sessionId: loser, sequence: ++sequence, checks: [guard] };
+    assertMatch(t, await world.write(leader, [set('idle', '')], head), { applied: true });
+  }
   t.ok(await isDelayed(put(rival)));
 });
 

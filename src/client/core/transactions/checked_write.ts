@@ -35,7 +35,8 @@ export async function runCheckedWrite<Result>(
   // Reading again does not help a write that requires the absence of a key.
   if (failed.length === 0 || failed.some((at) => checks[at]?.revision === 0)) return result;
 
-  const footprint = toCheckedFootprint(core, checks);
+  // A leader counts the loss under the first key, which must not be one that other writes check successfully.
+  const footprint = toCheckedFootprint(core, [...new Set([...failed.flatMap((at) => checks[at] ?? []), ...checks])]);
   const revision = checks.reduce((highest, check) => Math.max(highest, check.revision), 0);
   // A leader waits for half of this time.
   const wait = { deadlineMs: Math.min(deadlineMs, core.runtime.nowMs() + 2 * retryHoldWaitMsMax), signal };

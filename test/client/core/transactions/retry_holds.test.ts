@@ -183,6 +183,24 @@ t.test('writers that fail once, repeat one check or require absence delay no upd
 });
 
 if (hasAllRounds) {
+  for (const [where, prefix] of Object.entries({ 'the same': 'g', another: 'w' })) {
+    t.test(`a writer does not starve while its other writes check the same guard in ${where} shard`, async (t) => {
+      const guard = await world.resolve(other.set('guard', 0).then(() => other.get('guard')));
+      const writeElsewhere: Attempt = async () => {
+        await other.atomic().check(guard).set('idle', 0).commit();
+        return false;
+      };
+      const guarded: Attempt = async (key) => {
+        const entry = await other.get(key);
+        const atomic = other.atomic().check(guard).check(entry);
+        return (await atomic.set(key, (entry.value ?? 0) + 1).commit()).ok;
+      };
+      const [share = 0] = await world.resolve(compete(t, [guarded, updating(kv), writeElsewhere], 60, prefix));
+      // The other writes take half of the client's key queue for the guard, which halves the usual minimum.
+      t.ok(share >= 5, `${share} of 60 commits`);
+    });
+  }
+
   t.test('a writer that keeps losing and never retries in time costs others a small share', async (t) => {
     const pauseMs = retryHoldMsMax + 100;
     const rounds = 10;
