@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import { decodeKey, encodeKey } from '../../src/model/encoded_key.js';
@@ -51,7 +52,7 @@ export class LockResolver {
   readonly #options: LockResolverOptions;
   readonly #inFlight = new Set<string>();
   /** When each lock with a future revision was first seen, by the monotonic clock, oldest first. */
-  readonly #firstSeenMs = new Map<string, number>();
+  readonly #firstSeenMs = new BoundedMap<string, number>(trackedLocksMax);
 
   constructor(options: LockResolverOptions) {
     this.#options = options;
@@ -101,8 +102,6 @@ export class LockResolver {
     if (ageMs >= 0) return false;
     markReached('lock-from-the-future');
     this.#firstSeenMs.set(name, runtime.nowMs());
-    const [oldest] = this.#firstSeenMs.keys();
-    if (this.#firstSeenMs.size > trackedLocksMax && oldest !== undefined) this.#firstSeenMs.delete(oldest);
     return false;
   }
 

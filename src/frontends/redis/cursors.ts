@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../base/bounded_map.js';
 import { cursorsMax } from './limits.js';
 
 /** A cursor is `slot * serials + serial`, which is small enough for every client's integer type. */
@@ -16,18 +17,14 @@ export interface ScanPosition {
  * then return keys twice, which Redis allows, but it misses none.
  */
 export class Cursors {
-  readonly #rows = new Map<number, Buffer>();
+  readonly #rows = new BoundedMap<number, Buffer>(cursorsMax);
   #serial = 0;
 
   /** Returns a cursor for a position. It is never `0`, which marks the start and the end of a scan. */
   createCursor({ slot, row }: ScanPosition): string {
     this.#serial = (this.#serial % (serials - 1)) + 1;
     const cursor = slot * serials + this.#serial;
-    if (row !== null) {
-      this.#rows.set(cursor, row);
-      const [oldest] = this.#rows.keys();
-      if (this.#rows.size > cursorsMax && oldest !== undefined) this.#rows.delete(oldest);
-    }
+    if (row !== null) this.#rows.set(cursor, row);
     return String(cursor);
   }
 

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../base/bounded_map.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type { BatchTask } from './batch_run.js';
 import { scriptNameBytes, scriptsKnownMax, sharedRowRunsMin, sharedRowsMax } from './limits.js';
@@ -13,7 +14,7 @@ type Script = Pick<BatchTask, 'scriptArgs' | 'keys' | 'database'>;
  */
 export class SharedRows {
   /** By script, least recently used first: the consecutive runs that have changed each key row. */
-  readonly #scripts = new Map<string, ReadonlyMap<string, number>>();
+  readonly #scripts = new BoundedMap<string, ReadonlyMap<string, number>>(scriptsKnownMax);
 
   /** Returns the key rows that the next run will probably change. */
   predict(script: Script): Buffer[] {
@@ -30,10 +31,6 @@ export class SharedRows {
       if (changedRows.length === 0) continue;
       const rows = changedRows.slice(0, sharedRowsMax);
       this.#scripts.set(name, new Map(rows.map((row) => [row, (before?.get(row) ?? 0) + 1])));
-    }
-    for (const oldest of this.#scripts.keys()) {
-      if (this.#scripts.size <= scriptsKnownMax) break;
-      this.#scripts.delete(oldest);
     }
   }
 }

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../../base/bounded_map.js';
 import type { Footprint } from '../../../model/footprint.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
@@ -26,7 +27,7 @@ export class ContentionPolicy {
   readonly #runtime: Runtime;
   readonly #local: LocalQueue;
   /** The time until which each key counts as contended. */
-  readonly #contended = new Map<string, number>();
+  readonly #contended = new BoundedMap<string, number>(limits.contendedKeysMax);
   readonly #handedOver = new Map<string, HandedOverRow>();
   /** No attempt reuses counts before this time, because one has recently been out of date. */
   #reuseCountsFromMs = -Infinity;
@@ -51,12 +52,7 @@ export class ContentionPolicy {
     );
     const untilMs = this.#runtime.nowMs() + forMs;
     for (const name of [...reads].filter((one) => writes.has(one)).slice(0, limits.prefetchedKeysMax)) {
-      this.#contended.delete(name);
       this.#contended.set(name, untilMs);
-    }
-    for (const oldest of this.#contended.keys()) {
-      if (this.#contended.size <= limits.contendedKeysMax) break;
-      this.#contended.delete(oldest);
     }
   }
 

@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { assert } from '../../../base/assert.js';
+import { BoundedMap } from '../../../base/bounded_map.js';
 import { compiledScriptBytesMax, compiledScriptsMax } from '../limits.js';
 import {
   collectGarbage,
@@ -86,7 +87,7 @@ export class LuaMachine {
   /** The memory image after initialization. */
   readonly #image: Image;
   /** The recent scripts by source, least recently used first. One that has run only once has no image yet. */
-  readonly #compiled = new Map<string, Image | null>();
+  readonly #compiled = new BoundedMap<string, Image | null>(compiledScriptsMax);
   /** The end of the highest allocation since the last restore. */
   #heapEnd = 0;
   #usedBytes = 0;
@@ -215,9 +216,7 @@ export class LuaMachine {
       for (let at = heapStart; at < this.#heapEnd + allocatorHeaderBytes; at += blockBytes) blocks.add(at);
       image = this.#capture(blocks);
     }
-    compiled.delete(source);
     compiled.set(source, image ?? null);
-    for (const oldest of compiled.keys()) if (compiled.size > compiledScriptsMax) compiled.delete(oldest);
     return true;
   }
 

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../../base/bounded_map.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { RowTransaction } from '../data/row_transaction.js';
 import { inlineRetryAfterRuns, inlineSourceBytesMax, scriptMsMax, scriptsKnownMax } from '../limits.js';
@@ -18,7 +19,7 @@ export class ScriptRunner {
    * Maps a script's source to the number of runs until it is tried on the main thread again. The oldest
    * entry is evicted first.
    */
-  readonly #threadRuns = new Map<string, number>();
+  readonly #threadRuns = new BoundedMap<string, number>(scriptsKnownMax);
 
   constructor(runtime: Runtime, threads: ScriptThreads) {
     this.#runtime = runtime;
@@ -64,7 +65,5 @@ export class ScriptRunner {
   #remember(source: string, runs: number): void {
     if (source.length > inlineSourceBytesMax) return;
     this.#threadRuns.set(source, runs);
-    const [oldest] = this.#threadRuns.keys();
-    if (this.#threadRuns.size > scriptsKnownMax && oldest !== undefined) this.#threadRuns.delete(oldest);
   }
 }
