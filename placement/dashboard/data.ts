@@ -1,3 +1,4 @@
+import { getOrInsert } from '../../src/base/maps.js';
 import { encodeKey, endOfPrefix, tokenBytes } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../src/model/wire_errors.js';
@@ -36,11 +37,7 @@ export async function readDataPage(context: LeaderContext, query: PageQuery, dia
   const prefix = parseHexParameter(query, 'prefix');
   authorizeRead(context, shown.keyspaceId, prefix);
   const channels = new Map<string, RpcChannel>();
-  const connect = (address: string): RpcChannel => {
-    const channel = channels.get(address) ?? dial(address);
-    channels.set(address, channel);
-    return channel;
-  };
+  const connect = (address: string): RpcChannel => getOrInsert(channels, address, () => dial(address));
   try {
     const page = await readEntries(context, connect, shown, prefix, query);
     if (choice.isHash) return { ...choice, ...page, tree: null };

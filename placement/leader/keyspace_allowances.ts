@@ -1,3 +1,4 @@
+import { appendTo } from '../../src/base/maps.js';
 import type { KeyspaceLimitsStatus } from '../../src/gen/skerry/v1/admin.js';
 import type { Allowances, KeyspaceAllowance } from '../../src/gen/skerry/v1/placement.js';
 import { quotaSizesWaitMs } from '../limits.js';
@@ -155,8 +156,6 @@ function noteChanges(changes: AllowanceChanges, before: LimitedKeyspace | undefi
   }
   for (const storeId of new Set([...before.shares.keys(), ...after.shares.keys()])) {
     if (before.shares.get(storeId) === after.shares.get(storeId)) continue;
-    const keyspaceIds = changes.byStore.get(storeId);
-    if (keyspaceIds === undefined) changes.byStore.set(storeId, [keyspaceId]);
-    else keyspaceIds.push(keyspaceId);
+    appendTo(changes.byStore, storeId, keyspaceId);
   }
 }

@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { appendTo } from '../../src/base/maps.js';
 import { hashSplitKeys } from '../../src/model/encoded_key.js';
 import { hashShardsDefault, hashShardsMax, keyBytesMax, keyspaceNameBytesMax } from '../../src/base/limits.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
@@ -240,9 +241,7 @@ function* planShards(work: LeaderWork, spec: KeyspaceSpec): Steps<ShardPlan[]> {
   for (const [at, startKey] of startKeys.entries()) {
     const start = startKey.toString('hex');
     const { rules } = resolved.segment(resolved.locate({ start, end: start + '00' })[0]);
-    const group = groups.get(rules) ?? [];
-    groups.set(rules, group);
-    group.push(at);
+    appendTo(groups, rules, at);
     if (resolved.ranges !== undefined) yield 1;
   }
   const placed: number[][] = [];

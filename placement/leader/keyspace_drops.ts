@@ -1,3 +1,4 @@
+import { appendTo, getOrInsert } from '../../src/base/maps.js';
 import { gradualDropVersion } from '../../src/model/cluster_version.js';
 import type { DropKeyspace } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
@@ -73,14 +74,9 @@ export class KeyspaceDrops {
     const operators = [...this.#operators.history(), ...this.#operators.running()];
     const moved = new Set(operators.map(({ plan }) => plan.shardId));
     for (const { shardId, keyspaceId, replicas } of droppedShards) {
-      const byStore = this.#removed.get(keyspaceId) ?? new Map<number, number[]>();
-      this.#removed.set(keyspaceId, byStore);
+      const byStore = getOrInsert(this.#removed, keyspaceId, () => new Map<number, number[]>());
       this.#pausedSinceMs.delete(keyspaceId);
-      for (const { storeId } of moved.has(shardId) ? state.stores.all() : replicas) {
-        const shardIds = byStore.get(storeId);
-        if (shardIds === undefined) byStore.set(storeId, [shardId]);
-        else shardIds.push(shardId);
-      }
+      for (const { storeId } of moved.has(shardId) ? state.stores.all() : replicas) appendTo(byStore, storeId, shardId);
     }
   }
 }

@@ -1,3 +1,4 @@
+import { getOrInsert } from '../../src/base/maps.js';
 import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 import type { WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
@@ -64,12 +65,7 @@ export class MemberConnections {
   }
 
   #channel(memberId: number): RpcChannel {
-    let channel = this.#channels.get(memberId);
-    if (channel === undefined) {
-      channel = this.dial(this.#addresses.get(memberId) ?? '');
-      this.#channels.set(memberId, channel);
-    }
-    return channel;
+    return getOrInsert(this.#channels, memberId, () => this.dial(this.#addresses.get(memberId) ?? ''));
   }
 }
 

@@ -1,3 +1,4 @@
+import { getOrInsert } from '../../src/base/maps.js';
 import { hasRefinedRules } from '../../src/model/placement_policy.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -162,9 +163,7 @@ function penaltyFinder(rules: PlacementRules, voters: readonly StoreRecord[]): (
   const penalties = new Map<string, number>();
   return (store) => {
     const name = locationClass(rules, store);
-    const penalty = penalties.get(name) ?? computePenalty(rules, [...voters, store]);
-    penalties.set(name, penalty);
-    return penalty;
+    return getOrInsert(penalties, name, () => computePenalty(rules, [...voters, store]));
   };
 }
 

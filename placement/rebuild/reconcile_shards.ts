@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { appendTo } from '../../src/base/maps.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { ShardTable } from '../state/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
@@ -23,11 +24,7 @@ export interface ShardRange {
  */
 export function reconcileShards(evidence: readonly ShardEvidence[]): ShardTable {
   const byShard = new Map<number, ShardEvidence[]>();
-  for (const one of evidence) {
-    const copies = byShard.get(one.shard.shardId);
-    if (copies === undefined) byShard.set(one.shard.shardId, [one]);
-    else copies.push(one);
-  }
+  for (const one of evidence) appendTo(byShard, one.shard.shardId, one);
   for (const { shard } of evidence) for (const { shardId } of shard.merge?.merged ?? []) byShard.delete(shardId);
   const candidates = [...byShard.values()].map((copies) => ({
     shard: chooseDescriptor(copies),

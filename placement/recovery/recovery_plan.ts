@@ -1,3 +1,4 @@
+import { appendTo } from '../../src/base/maps.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
 import { recoveryTermIncrement } from '../../src/base/limits.js';
@@ -96,9 +97,7 @@ function groupByShard({ replicas, deadStoreIds }: RecoveryInput): Map<number, Su
   for (const one of replicas) {
     const shardId = one.replica.shard?.shardId ?? 0;
     if (shardId === 0 || deadStoreIds.has(one.storeId)) continue;
-    const known = surviving.get(shardId);
-    if (known === undefined) surviving.set(shardId, [one]);
-    else known.push(one);
+    appendTo(surviving, shardId, one);
   }
   return surviving;
 }

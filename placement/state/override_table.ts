@@ -1,4 +1,5 @@
 import { countLeading } from '../../src/base/first_index.js';
+import { getOrInsert } from '../../src/base/maps.js';
 import { endsEarlier, type HexSpan, isBeforeEnd, subtractSpan } from './hex_spans.js';
 import { RecordTable } from './record_table.js';
 import type { KeyspaceSpan, OverrideChange, OverrideRecord, OverrideSpan } from './state_records.js';
@@ -94,9 +95,7 @@ export class OverrideTable extends RecordTable<OverrideRecord> {
   }
 
   #list(keyspaceId: number): OverrideRecord[] {
-    const all = this.#byKeyspace.get(keyspaceId) ?? [];
-    this.#byKeyspace.set(keyspaceId, all);
-    return all;
+    return getOrInsert(this.#byKeyspace, keyspaceId, () => []);
   }
 }
 

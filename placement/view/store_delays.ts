@@ -1,3 +1,4 @@
+import { appendTo } from '../../src/base/maps.js';
 import type { RoundTripRow } from '../../src/model/dashboard_responses.js';
 import type { PeerRoundTrips, StoreActivity } from '../../src/gen/skerry/v1/activity.js';
 import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
@@ -233,11 +234,7 @@ function rankLinks(links: Link[]): RankedLinks {
   const positions = new Map<number, number[]>();
   links.sort((a, b) => share(a) - share(b));
   for (const [at, { ends }] of links.entries()) {
-    for (const storeId of ends) {
-      const own = positions.get(storeId);
-      if (own === undefined) positions.set(storeId, [at]);
-      else own.push(at);
-    }
+    for (const storeId of ends) appendTo(positions, storeId, at);
   }
   return { shares: links.map(share), positions, lateEnds };
 }

@@ -1,3 +1,4 @@
+import { appendTo } from '../../src/base/maps.js';
 import type { LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import { connectedLinkFailureMs, linkFailureMs, linkNoticeMs } from '../limits.js';
 
@@ -43,9 +44,7 @@ export class StoreLinks {
         if (brokenMs >= connectedLinkFailureMs || !isConnectedTo(from.links, toStoreId))
           failures.set(toStoreId, (failures.get(toStoreId) ?? 0) + 1);
         this.#brokenSinceMs.set(toStoreId, Math.min(sinceMs, this.#brokenSinceMs.get(toStoreId) ?? Infinity));
-        const links = this.broken.get(toStoreId) ?? [];
-        links.push({ fromStoreId, toStoreId, reason });
-        this.broken.set(toStoreId, links);
+        appendTo(this.broken, toStoreId, { fromStoreId, toStoreId, reason });
       }
     }
     const unreachable = [...failures].filter(([, count]) => 2 * count > liveStores - 1).map(([storeId]) => storeId);

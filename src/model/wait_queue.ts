@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.js';
+import { appendTo } from '../base/maps.js';
 import { type Footprint, writesIntoRange } from './footprint.js';
 
 /** An entry in a WaitQueue. */
@@ -68,8 +69,8 @@ export class WaitQueue {
     claim.sequence = ++this.#lastSequence;
     const isGranted = this.#tryGrant(claim);
     const { reads, writes, ranges } = claim.footprint;
-    for (const key of reads) append(this.#readers, key, claim);
-    for (const key of writes) append(this.#writers, key, claim);
+    for (const key of reads) appendTo(this.#readers, key, claim);
+    for (const key of writes) appendTo(this.#writers, key, claim);
     if (ranges.length > 0) this.#withRanges.add(claim);
     this.#all.add(claim);
     return isGranted;
@@ -128,12 +129,6 @@ function countBefore(claims: readonly Claim[], sequence: number): number {
     else high = middle;
   }
   return low;
-}
-
-function append(index: Map<string, Claim[]>, key: string, claim: Claim): void {
-  const claims = index.get(key);
-  if (claims === undefined) index.set(key, [claim]);
-  else claims.push(claim);
 }
 
 function remove(index: Map<string, Claim[]>, key: string, claim: Claim): void {

@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { appendTo } from '../../src/base/maps.js';
 import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
@@ -60,9 +61,7 @@ export class ReadBatcher {
   add(read: ShardRead): void {
     const { group } = read.call;
     read.call.enter('commit');
-    const reads = this.#batched.get(group);
-    if (reads === undefined) this.#batched.set(group, [read]);
-    else reads.push(read);
+    appendTo(this.#batched, group, read);
   }
 
   /** Requests a read index for the added reads. Called synchronously at the end of every frame. */

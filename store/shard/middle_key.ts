@@ -1,4 +1,5 @@
 import { scanBytesMax } from '../../src/base/limits.js';
+import { getOrInsert } from '../../src/base/maps.js';
 import type { Engine, RangeSize } from '../../src/storage/engine.js';
 import { dataRange, toEncodedKey } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
@@ -28,12 +29,7 @@ export class MiddleKeyFinder {
    * would cause yet more of them.
    */
   find(shard: Shard): Promise<Buffer | null> {
-    let search = this.#searches.get(shard);
-    if (search === undefined) {
-      search = this.#search(shard).finally(() => this.#searches.delete(shard));
-      this.#searches.set(shard, search);
-    }
-    return search;
+    return getOrInsert(this.#searches, shard, () => this.#search(shard).finally(() => this.#searches.delete(shard)));
   }
 
   /** Prefers the engine's estimate of the middle, because scans do not keep up with a bulk load. */

@@ -1,5 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { countLeading } from '../../../src/base/first_index.js';
+import { getOrInsert } from '../../../src/base/maps.js';
 import type { RangeRules } from '../../../src/model/range_policy.js';
 import { type HexSpan, isBeforeEnd } from '../../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../../state/state_records.js';
@@ -101,12 +102,8 @@ const policies = new WeakMap<KeyspaceRecord, ResolvedPolicy>();
 
 /** Resolves the policy of a keyspace, once for each version of its record. */
 export function resolvePolicy(keyspace: KeyspaceRecord): ResolvedPolicy {
-  let policy = policies.get(keyspace);
-  if (policy === undefined) {
-    policy = new ResolvedPolicy(keyspace.rules ?? plainRules(keyspace.replicaCount), keyspace.ranges);
-    policies.set(keyspace, policy);
-  }
-  return policy;
+  const { rules, replicaCount, ranges } = keyspace;
+  return getOrInsert(policies, keyspace, () => new ResolvedPolicy(rules ?? plainRules(replicaCount), ranges));
 }
 
 /** The levels of the spread are inherited as one list, and so are the leader's preferences. */

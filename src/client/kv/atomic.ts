@@ -1,3 +1,4 @@
+import { appendTo } from '../../base/maps.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import { expireInMsMax } from '../../base/limits.js';
 import { revisionText } from '../../net/wire/row_codec.js';
@@ -161,9 +162,7 @@ export class Atomic<V = unknown> {
     if (keepExpiry) throw invalidArgument('keepExpiry', 'WITH_LEASE', 'lease and keepExpiry cannot be used together');
     if (expireIn !== undefined)
       throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
-    const keys = this.#leased.get(lease);
-    if (keys === undefined) this.#leased.set(lease, [key]);
-    else keys.push(key);
+    appendTo(this.#leased, lease, key);
     return { expireInMs: lease.ttl };
   }
 

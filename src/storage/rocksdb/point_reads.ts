@@ -1,4 +1,5 @@
 import { AssertionError, must } from '../../base/assert.js';
+import { appendTo } from '../../base/maps.js';
 import { toError } from '../../base/thrown.js';
 import { inRange, keyAfter } from '../../model/encoded_key.js';
 import type { Accelerator } from '../accelerator/accelerator.js';
@@ -146,7 +147,7 @@ export class PointReads {
 
   #readAccelerated(accelerator: Accelerator, lookups: readonly Lookup[]): void {
     const byGet = new Map<PendingGet, Lookup[]>();
-    for (const lookup of lookups) if (isWanted(lookup)) append(byGet, lookup.get, lookup);
+    for (const lookup of lookups) if (isWanted(lookup)) appendTo(byGet, lookup.get, lookup);
     for (const [get, own] of byGet) {
       const reading = accelerator.getMany(own.map(getKey), get.request.bytesMax - get.bytes);
       if (reading === undefined) this.#readInline(own);
@@ -167,8 +168,8 @@ export class PointReads {
       if (this.#db.hidesRows({ start: key, end: keyAfter(key) })) this.#fill(lookup, undefined);
       if (!isWanted(lookup)) continue;
       lookup.name = toKeyName(key);
-      append(this.#waiting, lookup.name, lookup);
-      append(queues, get, lookup);
+      appendTo(this.#waiting, lookup.name, lookup);
+      appendTo(queues, get, lookup);
     }
     for (const [get, queue] of queues) this.#pool.add('get', () => this.#nextTask(get, queue));
   }
@@ -240,10 +241,4 @@ const getKey = ({ key }: Lookup): Buffer => key;
 
 function tooLarge({ request: { keys, bytesMax } }: PendingGet): EngineError {
   return new EngineError('tooLarge', `the values of ${keys.length} keys exceed ${bytesMax} bytes`);
-}
-
-function append<K, V>(lists: Map<K, V[]>, key: K, value: V): void {
-  const list = lists.get(key);
-  if (list === undefined) lists.set(key, [value]);
-  else list.push(value);
 }

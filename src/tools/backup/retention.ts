@@ -1,3 +1,4 @@
+import { appendTo } from '../../base/maps.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { listSegments, pruneArchive } from './archive.js';
 import type { BackupTarget } from './backup_target.js';
@@ -93,9 +94,7 @@ function groupByKeyspace(backups: readonly NamedManifest[], job: RetentionJob): 
     for (const keyspace of backup.manifest.keyspaces) {
       const { name, consistent } = keyspace;
       const id = consistent?.keyspaceId ?? job.keyspaces.find((one) => one.name === name)?.keyspaceId ?? name;
-      const copies = groups.get(id) ?? [];
-      copies.push({ backup, keyspace });
-      groups.set(id, copies);
+      appendTo(groups, id, { backup, keyspace });
     }
   }
   return groups;

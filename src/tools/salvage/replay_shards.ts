@@ -1,4 +1,5 @@
 import { toConfState, getEpoch } from '../../../store/shard/descriptor.js';
+import { appendTo } from '../../base/maps.js';
 import type { Shard } from '../../gen/skerry/v1/meta.js';
 import { type CommitPoint, findCommitPoint } from './commit_point.js';
 import type { StoppedReplica, StoppedStore } from './stopped_store.js';
@@ -62,12 +63,7 @@ function findCommitPoints(replicas: readonly StoppedReplica[]): Map<StoppedRepli
     shards.set(shardId, [...(shards.get(shardId) ?? []), replica]);
   }
   const byStore = new Map<number, StoppedReplica[]>();
-  for (const replica of replicas) {
-    const { id } = replica.store.source;
-    const hosted = byStore.get(id) ?? [];
-    hosted.push(replica);
-    byStore.set(id, hosted);
-  }
+  for (const replica of replicas) appendTo(byStore, replica.store.source.id, replica);
   const points = new Map<StoppedReplica, CommitPoint>();
   for (const group of shards.values()) {
     const latest = group.reduce((a, b) => (byProgress(a, b) <= 0 ? a : b));

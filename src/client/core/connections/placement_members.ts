@@ -1,4 +1,5 @@
 import { authorizationKey, formatAuthorization } from '../../../access/token.js';
+import { getOrInsert } from '../../../base/maps.js';
 import { type Runtime, sleep } from '../../../base/runtime.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { MemberList } from '../../../gen/skerry/v1/members.js';
@@ -200,12 +201,7 @@ export class PlacementMembers {
   }
 
   #channel(address: string): RpcChannel {
-    let channel = this.#channels.get(address);
-    if (channel === undefined) {
-      channel = this.#dial(address);
-      this.#channels.set(address, channel);
-    }
-    return channel;
+    return getOrInsert(this.#channels, address, () => this.#dial(address));
   }
 
   close(): void {

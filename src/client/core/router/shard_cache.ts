@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { appendTo } from '../../../base/maps.js';
 import { isBelow, rangesOverlap } from '../../../model/encoded_key.js';
 import { ReplicaRole, type Shard, type ShardRoute } from '../../../gen/skerry/v1/meta.js';
 import { routeDisputeMs } from '../../limits.js';
@@ -76,9 +77,7 @@ export class ShardCache {
     for (const [at, key] of keys.entries()) {
       const shard = this.find(key);
       if (shard === null) return null;
-      const group = groups.get(shard);
-      if (group === undefined) groups.set(shard, [at]);
-      else group.push(at);
+      appendTo(groups, shard, at);
     }
     return groups;
   }

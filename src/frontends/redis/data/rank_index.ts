@@ -1,5 +1,6 @@
 import { must } from '../../../base/assert.js';
 import { firstIndex } from '../../../base/first_index.js';
+import { appendTo } from '../../../base/maps.js';
 import { scannedRowsMax } from '../limits.js';
 import { stringTag } from './head.js';
 import { type Child, decodeNode, encodeNode, type RankNode, totalCount } from './rank_node.js';
@@ -141,12 +142,7 @@ export class RankIndex {
     changes: readonly RankChange[],
   ): Promise<readonly Child[]> {
     const changesByChild = new Map<number, RankChange[]>();
-    for (const change of changes) {
-      const at = childAt(children, change.position);
-      const own = changesByChild.get(at);
-      if (own === undefined) changesByChild.set(at, [change]);
-      else own.push(change);
-    }
+    for (const change of changes) appendTo(changesByChild, childAt(children, change.position), change);
     const replacements = children.map((child, at) => [at === 0 ? { ...child, start: range.start } : child]);
     const replace = async ([at, own]: [number, RankChange[]]): Promise<void> => {
       const child = must(replacements[at]?.[0], 'a changed child');

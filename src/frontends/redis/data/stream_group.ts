@@ -1,3 +1,4 @@
+import { appendTo } from '../../../base/maps.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import { keyBytesMax } from '../../../base/limits.js';
 import { scannedRowsMax } from '../limits.js';
@@ -255,11 +256,7 @@ export class StreamGroup {
     ];
     const replaced = await this.#pending.update(changes);
     const owned = new Map<string, IdItem<Buffer | null>[]>();
-    const change = (consumer: Buffer, item: IdItem<Buffer | null>): void => {
-      const items = owned.get(toMapKey(consumer));
-      if (items === undefined) owned.set(toMapKey(consumer), [item]);
-      else items.push(item);
-    };
+    const change = (consumer: Buffer, item: IdItem<Buffer | null>): void => appendTo(owned, toMapKey(consumer), item);
     for (const [at, [id]] of changes.entries()) {
       const value = replaced[at] ?? null;
       const [before, after] = [value === null ? undefined : decodePending(id, value).consumer, stored[at]?.consumer];

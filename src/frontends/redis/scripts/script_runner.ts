@@ -16,8 +16,8 @@ export class ScriptRunner {
   readonly #threads: ScriptThreads;
   readonly #inline: InlineScripts;
   /**
-   * Maps a script's source to the number of runs until it is tried on the main thread again. The oldest
-   * entry is evicted first.
+   * Maps a script's source to the number of runs until it is tried on the main thread again. The least
+   * recently run script is evicted first.
    */
   readonly #threadRuns = new BoundedMap<string, number>(scriptsKnownMax);
 
