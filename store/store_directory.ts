@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
-import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { syncPath } from '../src/base/file_calls.js';
 import {
   type ClusterVersion,
   initialClusterVersion,
@@ -103,12 +104,7 @@ export class StoreDirectory {
     // Pass a Buffer, because Node.js 20 may ignore `flush` for a string.
     writeFileSync(`${path}.new`, Buffer.from(`${JSON.stringify(this.identity, null, 2)}\n`), { flush: true });
     renameSync(`${path}.new`, path);
-    const handle = openSync(this.path, 'r');
-    try {
-      fsyncSync(handle);
-    } finally {
-      closeSync(handle);
-    }
+    syncPath(this.path);
   }
 
   /** Makes a directory without a store id differ from the other copies of its image. */

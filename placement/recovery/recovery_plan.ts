@@ -2,6 +2,7 @@ import { appendTo } from '../../src/base/maps.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
 import { recoveryTermIncrement } from '../../src/base/limits.js';
+import { rangesOverlap } from '../../src/model/encoded_key.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import {
   epochIsNewer,
@@ -213,8 +214,7 @@ function findOverlappingShard(
   const overlaps = (other: ShardRecord): boolean =>
     other.shardId !== shardId &&
     other.keyspaceId === keyspaceId &&
-    (endKey.length === 0 || Buffer.compare(other.startKey, endKey) < 0) &&
-    (other.endKey.length === 0 || Buffer.compare(startKey, other.endKey) < 0);
+    rangesOverlap(startKey, endKey, other.startKey, other.endKey);
   for (const known of state.shards.in(keyspaceId, startKey, endKey)) {
     if (overlaps(chosen.get(known.shardId)?.shard ?? known)) return known.shardId;
   }

@@ -82,3 +82,13 @@ export async function syncDirectory(path: string, calls = pooledCalls): Promise<
   const fd = await calls.open(path, fs.constants.O_RDONLY);
   await calls.fsync(fd).finally(() => calls.close(fd));
 }
+
+/** Makes a file, or the names in a directory, durable. It blocks the calling thread. */
+export function syncPath(path: string): void {
+  const fd = fs.openSync(path, 'r');
+  try {
+    fs.fsyncSync(fd);
+  } finally {
+    fs.closeSync(fd);
+  }
+}

@@ -8,18 +8,9 @@
  *       placement.sock, store.sock    the sockets of an embedded owner
  *       served                        the address of placement, while `skerry serve` is the owner
  */
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  lstatSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  statSync,
-} from 'node:fs';
+import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { syncPath } from '../base/file_calls.js';
 import { hasCode } from '../base/thrown.js';
 
 /** The addresses that the servers record for themselves. The reserved domain never resolves. */
@@ -130,9 +121,9 @@ export function prepareLayout(root: string): void {
   checkUser(root);
   for (const path of missing) mkdirSync(path, { recursive: true, mode: 0o700 });
   const top = dirname(firstCreated ?? root);
-  syncDirectory(root);
+  syncPath(root);
   // The parent of a directory that already existed need not be readable.
-  for (let path = root; firstCreated !== undefined && path !== top; path = dirname(path)) syncDirectory(dirname(path));
+  for (let path = root; firstCreated !== undefined && path !== top; path = dirname(path)) syncPath(dirname(path));
 }
 
 /** Files that root creates would keep the application out of its database. @throws DatabaseUnusableError */
@@ -151,13 +142,4 @@ export function identifyDirectory(path: string): string {
 
 export function replacedError(root: string): DatabaseUnusableError {
   return new DatabaseUnusableError('DATABASE_FAILED', `${root} was deleted or moved while it was open: open it again`);
-}
-
-function syncDirectory(path: string): void {
-  const descriptor = openSync(path, 'r');
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
 }

@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.js';
+import { countLeading } from '../base/first_index.js';
 import { appendTo } from '../base/maps.js';
 import { type Footprint, writesIntoRange } from './footprint.js';
 
@@ -122,13 +123,7 @@ function lastBefore(claims: readonly Claim[] | undefined, sequence: number): Cla
 }
 
 function countBefore(claims: readonly Claim[], sequence: number): number {
-  let low = 0;
-  for (let high = claims.length; low < high;) {
-    const middle = (low + high) >> 1;
-    if ((claims[middle]?.sequence ?? Infinity) < sequence) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countLeading(claims, (claim) => claim.sequence < sequence);
 }
 
 function remove(index: Map<string, Claim[]>, key: string, claim: Claim): void {

@@ -1,7 +1,7 @@
 import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
-import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
+import { toMapKey } from '../../src/model/encoded_key.js';
 import { isOnlyCopy } from '../../src/model/shard_rules.js';
 import { lockTag, waiterTag } from '../../src/net/wire/client_rows.js';
 import type { Mutation } from '../../src/net/wire/kv_codec.js';
@@ -138,7 +138,7 @@ export class WallFollower {
     });
     const touches = new Map<string, Mutation>();
     for (const key of keys) {
-      const name = overlayKey(key);
+      const name = toMapKey(key);
       const row = rows.get(name) ?? null;
       const expiresAtMs = row === null ? 0 : readExpiresAtMs(row);
       if (expiresAtMs === 0 || expiresAtMs === this.#extended.get(name)) continue;

@@ -1,5 +1,6 @@
 import { scanBytesMax } from '../../src/base/limits.js';
 import { type TimerHandle, sleep } from '../../src/base/runtime.js';
+import { toMapKey } from '../../src/model/encoded_key.js';
 import type { EngineBatch } from '../../src/storage/engine.js';
 import {
   ttlKeyToDataKey,
@@ -13,7 +14,7 @@ import { nextStart } from '../../src/storage/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import { prefetchKeysMax } from '../../src/consensus/host/limits.js';
-import { type Overlay, overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
+import type { Overlay } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
 import { readExpiresAtMs, isExpired } from '../../src/net/wire/row_codec.js';
 import {
@@ -125,7 +126,7 @@ export class ExpirySweeper {
       const due = page.rows.flatMap(({ key: indexKey }) => {
         const key = ttlKeyToDataKey(indexKey);
         const second = ttlKeyToSecond(indexKey);
-        return second <= nowSecond ? [{ indexKey, second, key, name: overlayKey(key) }] : [];
+        return second <= nowSecond ? [{ indexKey, second, key, name: toMapKey(key) }] : [];
       });
       // One corrupt row would fail the page for all shards.
       const intact = due.filter(({ key }) => !hasDamage || this.#findMachine(key)?.isDamaged !== true);
@@ -266,7 +267,7 @@ class UnchangedKeys implements ChangeListener {
 
   changed(change: AppliedChange): void {
     if (change.kind === 'deleteRange') this.#names.clear();
-    else if (change.kind === 'set' || change.kind === 'delete') this.#names.delete(overlayKey(change.key));
+    else if (change.kind === 'set' || change.kind === 'delete') this.#names.delete(toMapKey(change.key));
   }
 
   close(): void {

@@ -1,5 +1,6 @@
 import { assert, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
+import { countLeading } from '../../src/base/first_index.js';
 import { appendCompact } from '../../src/base/short_list.js';
 import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
@@ -460,12 +461,5 @@ function has(list: readonly number[], requested: number): boolean {
 function findIndex(list: readonly number[], requested: number): number {
   const last = list.at(-1);
   if (last === undefined || last < requested) return list.length;
-  let low = 0;
-  let high = list.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((list[middle] ?? 0) < requested) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countLeading(list, (one) => one < requested);
 }

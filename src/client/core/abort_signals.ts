@@ -36,12 +36,17 @@ export class Signals<T extends Abortable> {
   };
 }
 
-/** Settles like `work`, but resolves to null as soon as the signal fires. */
+/**
+ * Settles like `work`, but resolves to null as soon as the signal fires.
+ *
+ * Use it in loops instead of Promise.race() with one promise for the signal. Such a promise keeps the result
+ * of every race in memory for as long as it is pending.
+ */
 export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T | null> {
   return new Promise((resolve, reject) => {
     const abort = (): void => resolve(null);
     if (signal?.aborted === true) abort();
     signal?.addEventListener('abort', abort);
-    void work.then(resolve, reject).finally(() => signal?.removeEventListener('abort', abort));
+    work.finally(() => signal?.removeEventListener('abort', abort)).then(resolve, reject);
   });
 }

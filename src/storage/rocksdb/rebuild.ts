@@ -1,6 +1,7 @@
-import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { must } from '../../base/assert.js';
+import { syncPath } from '../../base/file_calls.js';
 import { copyReadableRows } from './readable_rows.js';
 import type { Database } from './rocksdb_binding.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
@@ -119,13 +120,4 @@ function readRanges(path: string): RowRange[] {
     start: bound(2 * i),
     end: bound(2 * i + 1),
   }));
-}
-
-function syncPath(path: string): void {
-  const file = openSync(path, 'r');
-  try {
-    fsyncSync(file);
-  } finally {
-    closeSync(file);
-  }
 }

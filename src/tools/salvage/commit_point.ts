@@ -1,4 +1,5 @@
 import type { ConfState } from '../../raft/message.js';
+import { majorityIndex } from '../../raft/quorum/majority.js';
 import type { ReplicaLog } from './stopped_log.js';
 
 /**
@@ -38,11 +39,11 @@ export function findCommitPoint(
   const mayHaveAcknowledged = (replicaId: number): number =>
     !logs.has(replicaId) && neverRan(replicaId) ? 0 : mayHaveUpTo(replicaId);
   const halves = [conf.voters, conf.votersOutgoing].filter((voters) => voters.length > 0);
-  const onMajority = Math.min(...halves.map((voters) => majorityValue(voters.map(mayHaveUpTo))));
+  const onMajority = Math.min(...halves.map((voters) => majorityIndex(voters.map(mayHaveUpTo))));
   const index = Math.max(Math.min(onMajority, best.last.index), ...all.map(({ commit }) => commit));
   return {
     index,
-    mayBeBehind: halves.some((voters) => majorityValue(voters.map(mayHaveAcknowledged)) === Infinity),
+    mayBeBehind: halves.some((voters) => majorityIndex(voters.map(mayHaveAcknowledged)) === Infinity),
     indexIn: (log) => Math.min(index, lastCommonIndex(log, best)),
   };
 }
@@ -53,10 +54,4 @@ function lastCommonIndex(log: ReplicaLog, best: ReplicaLog): number {
     if (log.termAt(index) === best.termAt(index)) return index;
   }
   return log.commit;
-}
-
-/** The highest value that a majority has reached. */
-function majorityValue(values: readonly number[]): number {
-  const descending = values.toSorted((a, b) => (a === b ? 0 : b - a));
-  return descending[values.length >> 1] ?? Infinity;
 }

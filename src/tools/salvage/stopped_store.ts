@@ -8,13 +8,14 @@ import { LockTable } from '../../../store/transactions/lock_table.js';
 import { must } from '../../base/assert.js';
 import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
+import { toMapKey } from '../../model/encoded_key.js';
 import type { Engine, Row } from '../../storage/engine.js';
 import { keyedRanges, replicaRange, type RowRange, sessionRange, readShardId } from '../../storage/keys.js';
 import { isLost } from '../../storage/rocksdb/rebuild.js';
 import { type ReplicaRecord, ReplicaState } from '../../gen/skerry/v1/kv.js';
 import type { Shard } from '../../gen/skerry/v1/meta.js';
 import { hostLimits } from '../../consensus/host/limits.js';
-import { ApplyPass, overlayKey } from '../../consensus/host/turn/apply_pass.js';
+import { ApplyPass } from '../../consensus/host/turn/apply_pass.js';
 import { readHeads, readKeys } from '../../consensus/host/turn/prefetch.js';
 import { confStateAfter } from '../../raft/confchange/apply_conf_change.js';
 import { decodeConfChange } from '../../raft/confchange/conf_change.js';
@@ -211,7 +212,7 @@ export class StoppedStore {
     if (keys.length === 0) return null;
     const from = { engine: this.engine, runtime: this.#runtime };
     const bytesMax = hostLimits.applyReadBytes;
-    const whole = (): Set<string> => new Set(this.format.keysToRead(machine, commands, true).map(overlayKey));
+    const whole = (): Set<string> => new Set(this.format.keysToRead(machine, commands, true).map(toMapKey));
     return (await readKeys(from, keys, bytesMax)) ?? (await readHeads(from, keys, bytesMax, whole()));
   }
 }

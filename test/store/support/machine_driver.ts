@@ -1,7 +1,7 @@
 import pLimit from 'p-limit';
 import { must } from '../../../src/base/assert.js';
 import { decodeRow } from '../../../src/net/wire/row_codec.js';
-import { partitioningRange } from '../../../src/model/encoded_key.js';
+import { partitioningRange, toMapKey } from '../../../src/model/encoded_key.js';
 import type { Engine } from '../../../src/storage/engine.js';
 import { locksRange, replicaKey, readSessionId, sessionRange } from '../../../src/storage/keys.js';
 import { AdminCommand, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
@@ -9,7 +9,7 @@ import type { ReplicaRecord, SplitCommand } from '../../../src/gen/skerry/v1/kv.
 import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { Readiness } from '../../../src/consensus/host/host.js';
 import { type Command, plainStamp } from '../../../src/net/wire/entry_codec.js';
-import { ApplyPass, overlayKey } from '../../../src/consensus/host/turn/apply_pass.js';
+import { ApplyPass } from '../../../src/consensus/host/turn/apply_pass.js';
 import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import type { ConfState } from '../../../src/raft/message.js';
 import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
@@ -177,7 +177,7 @@ export class MachineDriver {
   async batch(entries: readonly (readonly Command[])[]): Promise<WriteOutcome[][]> {
     const keys = entries.flatMap((commands) => this.machine.keysToRead(commands) ?? []);
     const values = await this.engine.getMany(keys);
-    const overlay = new Map(keys.map((key, at) => [overlayKey(key), values[at] ?? null]));
+    const overlay = new Map(keys.map((key, at) => [toMapKey(key), values[at] ?? null]));
     const batch = this.engine.newBatch();
     const pass = new ApplyPass(batch, keys.length === 0 ? null : overlay);
     pass.stamp = { ...plainStamp(this.stampMs), clusterVersion: this.clusterVersion };

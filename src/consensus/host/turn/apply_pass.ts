@@ -1,3 +1,4 @@
+import { toMapKey } from '../../../model/encoded_key.js';
 import type { EngineBatch } from '../../../storage/engine.js';
 import type { ApplyContext } from '../host.js';
 import type { ProposalCompletion } from '../replica/proposals.js';
@@ -20,7 +21,7 @@ export class ApplyPass implements ApplyContext {
   }
 
   read(key: Buffer): Buffer | null {
-    const value = this.#overlay?.get(overlayKey(key));
+    const value = this.#overlay?.get(toMapKey(key));
     if (value === undefined) throw new Error('the state machine read a key that it did not declare');
     return value;
   }
@@ -32,11 +33,6 @@ export class ApplyPass implements ApplyContext {
   runEffects(): void {
     for (const effect of this.#effects) effect();
   }
-}
-
-/** Converts a key to a Map key. latin1 maps each byte sequence to a distinct string. */
-export function overlayKey(key: Buffer): string {
-  return key.toString('latin1');
 }
 
 /** Forwards writes to the engine batch and also applies them to the overlay. */
@@ -66,13 +62,13 @@ class OverlayBatch implements EngineBatch {
   }
 
   put(key: Buffer, value: Buffer, head?: Buffer): void {
-    const name = overlayKey(key);
+    const name = toMapKey(key);
     if (this.#overlay.has(name)) this.#overlay.set(name, head === undefined ? value : Buffer.concat([head, value]));
     this.#inner.put(key, value, head);
   }
 
   delete(key: Buffer): void {
-    const name = overlayKey(key);
+    const name = toMapKey(key);
     if (this.#overlay.has(name)) this.#overlay.set(name, null);
     this.#inner.delete(key);
   }

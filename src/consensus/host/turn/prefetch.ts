@@ -1,10 +1,11 @@
 import { assert } from '../../../base/assert.js';
 import { sleep } from '../../../base/runtime.js';
+import { toMapKey } from '../../../model/encoded_key.js';
 import { cacheOf } from '../../../storage/cached_engine.js';
 import { EngineError } from '../../../storage/engine.js';
 import type { HostContext } from '../host_context.js';
 import { prefetchKeysMax, prefetchRetryMs, valueHeaderBytes } from '../limits.js';
-import { type Overlay, overlayKey } from './apply_pass.js';
+import type { Overlay } from './apply_pass.js';
 
 type Source = Pick<HostContext, 'engine' | 'runtime'>;
 
@@ -18,7 +19,7 @@ export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: 
     if (values === null) return null;
     for (const [at, key] of part.entries()) {
       const value = values[at] ?? null;
-      overlay.set(overlayKey(key), value);
+      overlay.set(toMapKey(key), value);
       bytesLeft -= value?.length ?? 0;
     }
   }
@@ -38,7 +39,7 @@ export function readCached(
   for (const [at, key] of keys.entries()) {
     const value = values[at] ?? null;
     // Copy the value, because the cache reuses its memory.
-    overlay.set(overlayKey(key), value && Buffer.from(value));
+    overlay.set(toMapKey(key), value && Buffer.from(value));
     bytes += value?.length ?? 0;
   }
   return bytes;
@@ -62,7 +63,7 @@ export async function readHeads(
     return new Map([...first, ...(await readHeads(from, keys.slice(middle), bytesMax, whole))]);
   }
   const heads = keys.map((key, at): [string, Buffer | null] => {
-    const name = overlayKey(key);
+    const name = toMapKey(key);
     const value = values[at] ?? null;
     // Copy the value, because it is a view that would keep the whole response buffer alive.
     return [name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeaderBytes))];

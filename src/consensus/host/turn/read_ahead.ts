@@ -1,11 +1,11 @@
 import { markReached } from '../../../base/coverage_marks.js';
+import { toMapKey } from '../../../model/encoded_key.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
 import { cacheOf } from '../../../storage/cached_engine.js';
 import { EngineError } from '../../../storage/engine.js';
 import type { HostContext } from '../host_context.js';
 import { prefetchKeysMax, readAheadTicks } from '../limits.js';
 import type { Replica } from '../replica/replica.js';
-import { overlayKey } from './apply_pass.js';
 
 /**
  * Loads the values that proposed commands will need into the engine's cache, while their entries are being
@@ -51,7 +51,7 @@ export class ReadAhead {
   start(): void {
     if (this.#keys.length === 0) return;
     const keys = this.#keys;
-    const names = keys.map(overlayKey);
+    const names = keys.map(toMapKey);
     this.#keys = [];
     markReached('values-read-ahead');
     const read: Promise<void> = this.#load(keys).then(
@@ -85,7 +85,7 @@ export class ReadAhead {
   waitFor(keys: readonly Buffer[]): Promise<unknown> | null {
     const reads = new Set<Promise<void>>();
     for (const key of keys) {
-      const read = this.#reads.get(overlayKey(key));
+      const read = this.#reads.get(toMapKey(key));
       if (read !== undefined) reads.add(read);
     }
     return reads.size === 0 ? null : Promise.all(reads);

@@ -1,9 +1,10 @@
 import { assert, must } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
+import { toMapKey } from '../../../model/encoded_key.js';
 import { isCorruptionError } from '../../../storage/engine.js';
 import { type HostContext, isRunning } from '../host_context.js';
 import { type ApplyJob, collectKeysToRead, type KeysToRead } from './apply_job.js';
-import { type Overlay, overlayKey } from './apply_pass.js';
+import type { Overlay } from './apply_pass.js';
 import { readCached, readHeads, readKeys } from './prefetch.js';
 import type { ReadAhead } from './read_ahead.js';
 
@@ -105,7 +106,7 @@ export class SuspendedPasses {
     if (overlay !== null) return { jobs, overlay };
     const half = takeFirstHalf(jobs);
     if (half !== null) return this.#readLarge(half, collectKeysToRead(half));
-    const whole = new Set(collectKeysToRead(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
+    const whole = new Set(collectKeysToRead(jobs, true).flatMap(({ keys }) => keys.map(toMapKey)));
     const heads = await readIntact(keysToRead, (keys) => readHeads(this.#host, keys, bytesMax, whole));
     return { jobs, overlay: must(heads, 'value headers always fit the read limit') };
   }
@@ -145,6 +146,6 @@ async function readIntact(
 /** Returns the wanted keys without duplicates. */
 function distinct(keysToRead: readonly KeysToRead[]): readonly Buffer[] {
   const keys = new Map<string, Buffer>();
-  for (const one of keysToRead) for (const key of one.keys) keys.set(overlayKey(key), key);
+  for (const one of keysToRead) for (const key of one.keys) keys.set(toMapKey(key), key);
   return [...keys.values()];
 }

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { unlessAborted } from '../../../client/core/abort_signals.js';
 import { escapeUnprintable } from '../../../model/text_form/literals.js';
 import { type AdminClient, SkerryError } from '../../../client/index.js';
 import { ActivityOrder, RequestRates } from '../../../gen/skerry/v1/activity.js';
@@ -7,7 +8,6 @@ import { adminCommand, wholeNumber } from '../command_context.js';
 import { describeError } from '../command_errors.js';
 import { type Column, formatRate, print, table, wantsJson, writeRaw } from '../output.js';
 import { formatSize } from '../../../base/format_size.js';
-import { unlessAborted } from '../unless_aborted.js';
 import { addFilterOptions, type FilterFlags, formatMs, keyCell, keyView, toFilter } from './activity_text.js';
 
 const orders = {

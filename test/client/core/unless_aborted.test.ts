@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { unlessAborted } from '../../../src/tools/cli/unless_aborted.js';
+import { unlessAborted } from '../../../src/client/core/abort_signals.js';
 import { assertRejects } from '../../support/assertions.js';
 
 t.test('passes on the outcome of the work, and leaves nothing attached to the signal', async (t) => {
