@@ -1,14 +1,10 @@
 import { assert } from '../../src/base/assert.js';
+import type { Row } from '../../src/storage/engine.js';
 
 /** A chunk is a sequence of rows: key length u16 ‖ value length u32 ‖ key ‖ value, little-endian. */
 const headBytes = 6;
 
-export interface SnapshotRow {
-  readonly key: Buffer;
-  readonly value: Buffer;
-}
-
-export function encodeSnapshotRows(rows: readonly SnapshotRow[]): Buffer {
+export function encodeSnapshotRows(rows: readonly Row[]): Buffer {
   const parts: Buffer[] = [];
   for (const row of rows) {
     const head = Buffer.allocUnsafe(headBytes);
@@ -20,8 +16,8 @@ export function encodeSnapshotRows(rows: readonly SnapshotRow[]): Buffer {
 }
 
 /** The returned rows are views into the chunk. The transport has already verified its checksum. */
-export function decodeSnapshotRows(chunk: Buffer): SnapshotRow[] {
-  const rows: SnapshotRow[] = [];
+export function decodeSnapshotRows(chunk: Buffer): Row[] {
+  const rows: Row[] = [];
   let at = 0;
   while (at < chunk.length) {
     const keyEnd = at + headBytes + chunk.readUInt16LE(at);

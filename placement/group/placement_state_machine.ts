@@ -1,7 +1,7 @@
 import { keyAfter } from '../../src/model/encoded_key.js';
 import { assert, must } from '../../src/base/assert.js';
 import { supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
-import type { Engine, EngineView } from '../../src/storage/engine.js';
+import { type Row, type Engine, type EngineView } from '../../src/storage/engine.js';
 import { valueIn } from '../../src/storage/scan_options.js';
 import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '../../src/consensus/host/host.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
@@ -10,7 +10,7 @@ import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
 import type { AppliedRows } from '../leader/catalog_feed.js';
 import { snapshotChunkBytesMax, snapshotChunkRowsMax } from '../limits.js';
 import { MemberDirectoryError } from './member_directory.js';
-import { decodeSnapshotRows, encodeSnapshotRows, type SnapshotRow } from './placement_snapshot.js';
+import { decodeSnapshotRows, encodeSnapshotRows } from './placement_snapshot.js';
 import { ClusterState } from '../state/cluster_state.js';
 import { decodeCommand } from '../state/command_codec.js';
 import type { CommandOutcome } from '../state/commands.js';
@@ -164,7 +164,7 @@ export async function writeState(engine: Engine, state: ClusterState, applied: S
 }
 
 /** Scans all rows, one page at a time. */
-async function* readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncGenerator<SnapshotRow[], null> {
+async function* readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncGenerator<Row[], null> {
   const { start, end } = rowRange();
   for (let from = start; ;) {
     const limits = { limit: snapshotChunkRowsMax, maxBytes: snapshotChunkBytesMax };
@@ -195,7 +195,7 @@ class RowSnapshot implements StateSnapshot {
   readonly formatVersion = snapshotFormatVersion;
   readonly meta: SnapshotMeta;
   readonly #view: EngineView;
-  readonly #pages: AsyncGenerator<SnapshotRow[], null>;
+  readonly #pages: AsyncGenerator<Row[], null>;
 
   constructor(view: EngineView, meta: SnapshotMeta) {
     this.#view = view;

@@ -1,6 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { placementRecoveryVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { KeySpan } from '../../src/model/encoded_key.js';
 import { membersMax, replicaCountDefault } from '../limits.js';
 import { highestId } from '../operators/step.js';
 import { ClusterState } from '../state/cluster_state.js';
@@ -8,7 +9,7 @@ import { excludeId, type IdRange } from '../state/id_ranges.js';
 import { skipAccessCounters, skipCounters } from '../state/skipped_ids.js';
 import { type MetaRecord, type ShardRecord, toShardRecord } from '../state/state_records.js';
 import type { Survivor } from './member_storage.js';
-import { findGaps, type ShardRange, reconcileShards, type ShardEvidence } from './reconcile_shards.js';
+import { findGaps, reconcileShards, type ShardEvidence } from './reconcile_shards.js';
 import { PlacementRecoveryError } from './recovery_error.js';
 import { comparePositions, type StoreSurvey, type SurveyedStore } from './store_survey.js';
 
@@ -223,7 +224,7 @@ function planMissingShards(state: ClusterState): void {
   const storeIds = state.stores.withoutTombstones().map(({ storeId }) => storeId);
   for (const { keyspaceId, partitioning, phase, replicaCount } of state.keyspaces.all()) {
     if (phase !== 'creating') continue;
-    const plan = (range: ShardRange): ShardRecord => {
+    const plan = (range: KeySpan): ShardRecord => {
       const shardId = state.metaRecord.nextId;
       const replicas = storeIds
         .slice(0, replicaCount)

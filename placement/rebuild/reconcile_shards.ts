@@ -1,6 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { appendTo } from '../../src/base/maps.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { KeySpan } from '../../src/model/encoded_key.js';
 import { ShardTable } from '../state/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 
@@ -8,12 +9,6 @@ import type { ShardRecord } from '../state/state_records.js';
 export interface ShardEvidence {
   readonly shard: ShardRecord;
   readonly storeId: number;
-}
-
-/** A range of encoded keys. An empty end key is the end of the keyspace. */
-export interface ShardRange {
-  readonly startKey: Buffer;
-  readonly endKey: Buffer;
 }
 
 /**
@@ -40,8 +35,8 @@ export function reconcileShards(evidence: readonly ShardEvidence[]): ShardTable 
 }
 
 /** Returns the ranges of a keyspace that no shard covers. */
-export function findGaps(shards: ShardTable, keyspaceId: number): ShardRange[] {
-  const gaps: ShardRange[] = [];
+export function findGaps(shards: ShardTable, keyspaceId: number): KeySpan[] {
+  const gaps: KeySpan[] = [];
   let next: Buffer = Buffer.alloc(0);
   for (const { startKey, endKey } of shards.in(keyspaceId)) {
     if (!startKey.equals(next)) gaps.push({ startKey: next, endKey: startKey });
