@@ -11,9 +11,8 @@ export const denoValueBytesMax = 64 * 1024;
 /** The ranges in one read, and the sum of their limits. */
 export const rangesMax = 10;
 export const rangeEntriesMax = 1_000;
-/** The batch size of list() in openKv(). */
+/** The default batch size of list() in openKv(). */
 export const listBatchDefault = 100;
-export const listBatchMax = rangeEntriesMax;
 export const checksMax = 100;
 /** The mutations and messages in one write, and the total size of their keys and values. */
 export const mutationsMax = 1_000;

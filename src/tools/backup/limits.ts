@@ -37,7 +37,7 @@ export const revisionAheadMsMax = 60_000;
  */
 export const holdTtlMs = 600_000;
 /** How often the hold is renewed, in milliseconds. Each renewal is one Raft entry per shard. */
-export const holdRenewalMs = 60_000;
+export const holdRenewalMs: number = holdTtlMs / 10;
 /** How many times the copy of a shard is attempted without progress if its store fails or restarts. */
 export const copyAttemptsMax = 10;
 /** How often the archive is extended by default, in milliseconds. */
@@ -56,6 +56,6 @@ export const deletedRangesBytesMax: number = 64 * 1024 * 1024;
 /** How often a restore renews its marker, in milliseconds. */
 export const restoreRenewalMs = 2_000;
 /** A restore starts no write if its last renewal is older than this, in milliseconds. */
-export const restoreLeaseMs = 6_000;
+export const restoreLeaseMs: number = 3 * restoreRenewalMs;
 /** A marker that has not been renewed for this long belongs to an interrupted restore, in milliseconds. */
-export const restoreSilenceMs = 10_000;
+export const restoreSilenceMs: number = restoreLeaseMs + 2 * restoreRenewalMs;

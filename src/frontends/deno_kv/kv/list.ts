@@ -2,7 +2,7 @@ import { keyAfter } from '../../../model/encoded_key.js';
 import type { KeyEntry, ReadOptions } from '../../../client/index.js';
 import { readSnapshot, type Source } from '../data/snapshot_read.js';
 import { DenoKvError } from '../data/values.js';
-import { listBatchDefault, listBatchMax } from '../limits.js';
+import { listBatchDefault, rangeEntriesMax } from '../limits.js';
 import { decodeKey, encodeKey, type KvKey } from './key_codec.js';
 import type { KvEntry, KvListIterator, KvListOptions, KvListSelector, KvReadOptions } from './types.js';
 
@@ -68,8 +68,8 @@ export class KvList<T> implements KvListIterator<T> {
   ) {
     const { limit = Infinity, batchSize = Math.min(limit, listBatchDefault) } = options;
     if (limit !== Infinity && !isCount(limit, Infinity)) throw new DenoKvError('limit must be a positive integer');
-    if (!isCount(batchSize, listBatchMax))
-      throw new DenoKvError(`batchSize must be an integer from 1 to ${listBatchMax}`);
+    if (!isCount(batchSize, rangeEntriesMax))
+      throw new DenoKvError(`batchSize must be an integer from 1 to ${rangeEntriesMax}`);
     this.#last = options.cursor ? Buffer.from(options.cursor, 'base64url') : null;
     this.#left = limit;
     this.#rows = readRows(source, resolveBounds(selector), this.#last, { ...options, limit, batchSize });
