@@ -111,8 +111,6 @@ export const certificateChainMax = 5;
  */
 export const descriptorsReservedShare = 0.25;
 export const descriptorsReservedMin = 64;
-/** The minimum interval between warnings that connections are rejected for lack of file descriptors. */
-export const rejectionLogMs = 60_000;
 /** The size limit for the first frame from an unidentified host, which is a hello or a snapshot header. */
 export const firstFrameBytesMax = 1024 * 1024;
 /**

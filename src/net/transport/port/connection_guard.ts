@@ -5,7 +5,7 @@ import { AssertionError } from '../../../base/assert.js';
 import type { Logger } from '../../../base/logger.js';
 import { realNowMs, realTimers } from '../../../base/real_time.js';
 import { protectSession } from '../../rpc/http2_workarounds.js';
-import { rejectionLogMs } from '../limits.js';
+import { repeatedLogMs } from '../../../base/limits.js';
 
 /**
  * Makes an exception that a client's input causes close that client's connection, instead of stopping the
@@ -68,7 +68,7 @@ export class ConnectionGuard {
 
   #report(error: unknown): void {
     if (error instanceof AssertionError) throw error;
-    if (realNowMs() - this.#loggedAtMs < rejectionLogMs) return;
+    if (realNowMs() - this.#loggedAtMs < repeatedLogMs) return;
     this.#loggedAtMs = realNowMs();
     this.#logger.error({ err: error }, 'closed a connection whose input caused an exception; please report this');
   }

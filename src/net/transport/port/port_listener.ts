@@ -6,7 +6,8 @@ import type { Logger } from '../../../base/logger.js';
 import type { Runtime } from '../../../base/runtime.js';
 import { isHostStream, preambleBytes, recognize, parseStreamKind } from '../frames/frame_format.js';
 import { TcpStream } from '../frames/tcp_stream.js';
-import { handshakeTimeoutMs, lingerMs, rejectionLogMs, unknownConnectionsMax } from '../limits.js';
+import { repeatedLogMs } from '../../../base/limits.js';
+import { handshakeTimeoutMs, lingerMs, unknownConnectionsMax } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
 import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
 import { listenAt } from './host_port.js';
@@ -93,7 +94,7 @@ export class PortListener {
   #reject(socket: Socket): void {
     socket.destroy();
     const { runtime, logger } = this.#options;
-    if (runtime.nowMs() - this.#rejectionLoggedMs < rejectionLogMs) return;
+    if (runtime.nowMs() - this.#rejectionLoggedMs < repeatedLogMs) return;
     this.#rejectionLoggedMs = runtime.nowMs();
     logger.warn(
       { connections: this.#sockets.size },
