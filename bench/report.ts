@@ -21,6 +21,8 @@ const workloads: Readonly<Record<string, string>> = {
   puts: 'compare --operations put --callers 256 --rounds 7 --warmup 8',
   putLoads: 'compare --operations put --callers 1,1024 --rounds 5 --warmup 6',
   gets: 'compare --operations get --callers 256 --rounds 7 --warmup 6',
+  conditional:
+    'compare --operations checked,update,transaction --callers 64 --peers etcd --clients go,python --against 742047d5',
   python: 'python',
   redis: 'redis-routing --commands get,mget --outstanding 256',
   application: 'application --length short --warmup 4',
