@@ -262,7 +262,7 @@ t.test('a long transaction yields to the event loop', async (t) => {
   const session = {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),
-    frontend: { runtime: { nowMs: () => nowMs, nextTurn } },
+    frontend: { runtime: { nowMs: () => nowMs, nextTurn, random: () => 0.5 } },
     authorize: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
   } as unknown as RedisSession;
