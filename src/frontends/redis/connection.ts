@@ -102,7 +102,7 @@ export class Connection extends RedisSession {
   #malformed: RedisError | null = null;
   #runsExclusively = false;
   readonly #order = new PipelineOrder();
-  readonly #queue = new PipelineQueue(this.frontend, this.id);
+  readonly #queue: PipelineQueue = new PipelineQueue(this.frontend, this);
   #isPaused = false;
   #willFlush = false;
   #isEnded = false;
@@ -132,6 +132,13 @@ export class Connection extends RedisSession {
 
   get unsentBytes(): number {
     return this.#socket.writableLength;
+  }
+
+  /** The pending bytes count only until the next flush, because they include the requests that wait. */
+  get hasReplyBacklog(): boolean {
+    if (this.#isClosed) return false;
+    if (this.#willFlush && this.#pending.bytes >= pendingRequestBytesMax) return true;
+    return !this.#isAbandoned && this.#socket.writableLength > unreadBytesMax;
   }
 
   receive(chunk: Buffer): void {
@@ -196,6 +203,7 @@ export class Connection extends RedisSession {
     this.#pending.close();
     this.#incoming.close();
     this.#blocked?.cancel();
+    this.#queue.resume();
     this.unwatch();
     this.unsubscribe();
     this.#account.update();
@@ -238,6 +246,7 @@ export class Connection extends RedisSession {
 
   /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
   handleHeld(): void {
+    this.#queue.resume();
     let taken = 0;
     for (let request = this.#held[0]; request !== undefined && this.#mayHandleMore(); request = this.#held[taken]) {
       taken++;
@@ -562,6 +571,7 @@ export class Connection extends RedisSession {
     }
     this.#account.update();
     this.#countIncoming();
+    this.#queue.resume();
     const next = this.#pendingReplies[0];
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;

@@ -22,6 +22,14 @@ interface PipelineHost {
   readonly waiters: BlockedClients;
 }
 
+/** The connection whose commands a queue runs. */
+interface PipelineOwner {
+  readonly id: number;
+  readonly isClosed: boolean;
+  /** True while further replies would pile up. The connection calls resume() when that may have changed. */
+  readonly hasReplyBacklog: boolean;
+}
+
 const readRunOptions = { timeoutMs: readRunMsMax } as const;
 
 /**
@@ -34,6 +42,7 @@ const readRunOptions = { timeoutMs: readRunMsMax } as const;
  */
 export class PipelineQueue {
   readonly #host: PipelineHost;
+  readonly #owner: PipelineOwner;
   /** The connection's number among the slots. */
   readonly #slot: number;
   readonly #waiting = new Fifo<WaitingTask>();
@@ -43,15 +52,26 @@ export class PipelineQueue {
   #willAdvance = false;
   /** It shrinks when reads have to be repeated, which bounds the wasted work. */
   #runLength = readRunCommandsMax;
+  #onResume: (() => void) | null = null;
 
-  constructor(host: PipelineHost, connectionId: number) {
+  constructor(host: PipelineHost, owner: PipelineOwner) {
     this.#host = host;
-    this.#slot = slotCount + connectionId;
+    this.#owner = owner;
+    this.#slot = slotCount + owner.id;
   }
 
   add(task: Task, onSubmitted: () => void): void {
     this.#waiting.push({ task, row: findReadRow(task), onSubmitted });
     this.#advanceSoon();
+  }
+
+  resume(): void {
+    this.#onResume?.();
+    this.#onResume = null;
+  }
+
+  async #untilBacklogEnds(): Promise<void> {
+    while (this.#owner.hasReplyBacklog) await new Promise<void>((resolve) => (this.#onResume = resolve));
   }
 
   /** A read must not overtake the blocked clients that an earlier push has woken. */
@@ -85,7 +105,8 @@ export class PipelineQueue {
 
   async #read(run: WaitingTask[]): Promise<void> {
     this.#isReading = true;
-    while (run.length > 0) {
+    while (run.length > 0 && !this.#owner.isClosed) {
+      if (this.#owner.hasReplyBacklog) await this.#untilBacklogEnds();
       const part = run.slice(0, this.#runLength);
       const served = (await this.#readTogether(part)) || (await this.#readAlone(must(part[0], 'a read').task));
       this.#runLength = Math.min(2 * (served < part.length ? served : this.#runLength), readRunCommandsMax);
@@ -107,7 +128,11 @@ export class PipelineQueue {
       (found) => found.map((row, at) => replyToRead(must(part[at], 'a read').task, row, runtime.wallMs())),
       (error: unknown) => [toErrorReply(error)],
     );
-    for (const [at, reply] of replies.entries()) part[at]?.task.settle(reply);
+    for (const [at, reply] of replies.entries()) {
+      // The rows of one read are bounded, but many replies can repeat the same row.
+      if (this.#owner.hasReplyBacklog) await this.#untilBacklogEnds();
+      part[at]?.task.settle(reply);
+    }
     return replies.length;
   }
 
