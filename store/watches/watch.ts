@@ -1,7 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { keyAfter } from '../../src/model/encoded_key.js';
 import { type ScanOp, encodeWatchResult } from '../../src/net/wire/kv_codec.js';
-import { encodeTombstone, isExpired, readRevision } from '../../src/net/wire/row_codec.js';
+import { encodeExpiredWrite, encodeTombstone, isExpired, readRevision } from '../../src/net/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
 import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -194,7 +194,7 @@ export class ShardWatches implements ChangeListener {
       const { clock } = this.machine.state;
       // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore it.
       if (isExpired(head, clock.hasOwnTime ? clock.timeUs : revision))
-        this.#notify(key, () => encodeTombstone('expire', revision));
+        this.#notify(key, () => encodeExpiredWrite(revision));
       // Otherwise only the expiry has changed, which watchers are not notified of.
       else if (readRevision(head) === revision) this.#notify(key, () => Buffer.concat([head, value]));
     }

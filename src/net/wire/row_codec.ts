@@ -74,6 +74,16 @@ export function encodeTombstone(cause: Cause, revision: number): Buffer {
   return tombstone;
 }
 
+/** The tombstone of a write that had expired when it was applied. Older clients ignore its last byte. */
+export function encodeExpiredWrite(revision: number): Buffer {
+  return Buffer.concat([encodeTombstone('expire', revision), Buffer.of(1)]);
+}
+
+/** Whether a change only removes the row of an entry that had expired earlier. */
+export function isExpirySweep(row: Buffer): boolean {
+  return readTombstoneCause(row) === 'expire' && row.length === plainHeaderBytes;
+}
+
 /** Returns why the entry was removed, or null if the row is not a tombstone. */
 export function readTombstoneCause(row: Buffer): Cause | null {
   if (row[0] !== tombstoneLayout) return null;

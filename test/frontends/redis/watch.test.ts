@@ -78,4 +78,18 @@ t.test('WATCH of a missing key', async (t) => {
       await until(`${end} has closed the watches`, () => watches.count === before);
     }
   });
+
+  await t.test('sees a write that has expired when it is applied, but not the removal of its row', async (t) => {
+    const client = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis' });
+    t.teardown(() => client.close());
+    const expired = {
+      type: 'set',
+      key: keyRow(Buffer.from('k'), 0),
+      value: '1',
+      expiresAtMs: cluster.now() - 1_000,
+    } as const;
+    const writeExpired = () => client.write({ checks: [], mutations: [expired] }, {});
+    t.strictSame(await commitsAfter(writeExpired), [false, false]);
+    t.strictSame(await commitsAfter(() => cluster.advance(10_000)), [true, true]);
+  });
 });

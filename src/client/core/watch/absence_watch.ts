@@ -1,5 +1,5 @@
 import { keyAfter } from '../../../model/encoded_key.js';
-import { readTombstoneCause } from '../../../net/wire/row_codec.js';
+import { isExpirySweep } from '../../../net/wire/row_codec.js';
 import { type BatchContext, createInit, toBatchItem } from '../router/batch.js';
 import { existsOperation } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from '../transactions/commit_plan.js';
@@ -80,7 +80,7 @@ export class AbsenceWatch implements RangeRead {
   async #follow(): Promise<void> {
     while (!this.hasChanged) {
       await this.#feed.follow(({ changes }) => {
-        if (changes.some(({ row }) => readTombstoneCause(row) !== 'expire')) this.close();
+        if (changes.some(({ row }) => !isExpirySweep(row))) this.close();
         else this.#feed.recordConsumed();
       });
     }

@@ -1073,7 +1073,7 @@ export interface WatchResult {
   /**
    * The latest state of each changed key. A removed key has this tombstone instead of a row:
    *
-   *   0 u8 | cause u8 (0 deleted, 1 expired) | revision u64
+   *   0 u8 | cause u8 (0 deleted, 1 expired) | revision u64 | 1 u8, only for a write that had expired
    */
   changes: KeyRow[];
   /**
