@@ -19,6 +19,7 @@ export interface DelayWindowLimits {
  *
  * - The window halves when even the fastest operation of an interval exceeded the target. That indicates a
  *   standing queue (CoDel, RFC 8289 §3.1) rather than one slow shard.
+ * - If an interval has steps of transactions, their mean counts instead, because a transaction awaits all.
  * - It halves the number of operations that were actually in flight, not a limit that was never reached.
  * - Afterwards it measures only newer operations, because older ones reflect the previous window.
  * - It never shrinks below its minimum, regardless of latency.
@@ -32,6 +33,8 @@ export class DelayWindow {
   #ops = 0;
   #opsPeak = 0;
   #fastestMs = Infinity;
+  #stepsMs = 0;
+  #steps = 0;
   #delayMs = 0;
   /** Operations that started before this time are not measured. */
   #countedFromMs = -Infinity;
@@ -64,7 +67,7 @@ export class DelayWindow {
     return this.#ops;
   }
 
-  /** The latency of the fastest operation in the last interval, in milliseconds. */
+  /** The latency that counted for the last interval, in milliseconds. */
   get delayMs(): number {
     return this.#delayMs;
   }
@@ -90,8 +93,13 @@ export class DelayWindow {
     this.#ops--;
   }
 
-  observe(beganMs: number, nowMs: number): void {
+  /** `isStep` says that the operation is one of several that a call waits for. */
+  observe(beganMs: number, nowMs: number, isStep = false): void {
     if (beganMs < this.#countedFromMs) return;
+    if (isStep) {
+      this.#stepsMs += nowMs - beganMs;
+      this.#steps++;
+    }
     this.#fastestMs = Math.min(this.#fastestMs, nowMs - beganMs);
     if (this.#decidedMs === -Infinity) this.#decidedMs = beganMs;
     if (nowMs - this.#decidedMs >= this.#limits.intervalMs) this.#decide(nowMs);
@@ -99,7 +107,7 @@ export class DelayWindow {
 
   #decide(nowMs: number): void {
     const { targetMs, opsMax, growthOps } = this.#limits;
-    this.#delayMs = this.#fastestMs;
+    this.#delayMs = this.#steps > 0 ? this.#stepsMs / this.#steps : this.#fastestMs;
     if (this.#delayMs > targetMs) {
       this.#shrink(nowMs);
       return;
@@ -120,6 +128,7 @@ export class DelayWindow {
 
   #begin(nowMs: number): void {
     this.#fastestMs = Infinity;
+    this.#stepsMs = this.#steps = 0;
     this.#opsPeak = this.#ops;
     this.#decidedMs = nowMs;
   }

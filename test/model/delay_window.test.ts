@@ -35,6 +35,13 @@ t.test('one slow operation among fast ones changes nothing', async (t) => {
   t.equal(window.opsMax, 1_024);
 });
 
+t.test('one fast step of a transaction does not hide the slow ones', async (t) => {
+  const window = windowOf(200);
+  window.observe(0, 20, true);
+  window.observe(0, 9_000, true);
+  t.equal(window.opsMax, 100);
+});
+
 t.test('after a decrease, only newer operations are measured', async (t) => {
   const window = windowOf(200);
   window.observe(0, 600);

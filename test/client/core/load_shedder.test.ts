@@ -9,19 +9,20 @@ function createLoad() {
   const ticks: (() => void)[] = [];
   const load = new LoadControl(4_096, { nowMs: () => nowMs, nextTurn: (fn) => void ticks.push(fn) });
   const stall = (ms: number): void => void (nowMs += ms);
+  const tick = (): void => ticks.splice(0).forEach((fn) => fn());
   const serve = (): void => {
     for (let at = 0; at < 100; at++) {
       stall(1);
       load.shedder.recordServed();
     }
-    for (const tick of ticks.splice(0)) tick();
+    tick();
   };
   const admits = (waiting: number, continued = 0): boolean => {
     const isAdmitted = load.admits(timeoutMs, { waiting, continued, inFlight: load.window.ops });
     if (!isAdmitted) load.shedder.refuse(() => undefined);
     return isAdmitted;
   };
-  return { load, stall, serve, admits };
+  return { load, stall, serve, admits, tick };
 }
 
 void t.test('an overload outlasts the time that the process needs to drop its backlog', (t) => {
@@ -35,6 +36,27 @@ void t.test('an overload outlasts the time that the process needs to drop its ba
   serve();
   stall(1_500);
   t.equal(admits(1_000), true, 'it ends when the callers pause');
+  t.end();
+});
+
+void t.test('an overload outlasts an iteration of the event loop that only refuses calls', (t) => {
+  const { stall, serve, admits, tick } = createLoad();
+  let waiting = 1_000;
+  for (; admits(waiting); waiting += 1_000) serve();
+  serve();
+  for (let at = 0; at < 1_000; at++) admits(waiting - 100);
+  stall(1_500);
+  tick();
+  t.equal(admits(waiting), false);
+  t.end();
+});
+
+void t.test('shedding begins on time in an iteration that the callers keep from ending', (t) => {
+  const { stall, serve, admits } = createLoad();
+  let waiting = 0;
+  for (let at = 0; at < 16; at++, serve()) t.ok(admits((waiting += 1_000)));
+  stall(900);
+  t.equal(admits(waiting + 9_000), false);
   t.end();
 });
 

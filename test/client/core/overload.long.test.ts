@@ -39,6 +39,8 @@ class World {
   /** The latencies of successful operations, in order of completion. */
   readonly tookMs: number[] = [];
   slowestMs = 0;
+  /** False makes each write to a key need its own round trip, as a commit across shards does. */
+  mayJoinRuns = true;
   lastError: SkerryError | null = null;
   readonly #routers: readonly Router[];
   readonly #queued: Sent[] = [];
@@ -101,8 +103,13 @@ class World {
       },
     };
     const router = must(this.#routers[this.#submitted++ % this.#routers.length], 'the next client');
-    if (!router.admits(timeoutMs)) router.refuse(init.reject);
-    else router.submit(new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done')));
+    if (!router.admits(timeoutMs)) {
+      router.refuse(init.reject);
+      return;
+    }
+    const write = new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done'));
+    if (!this.mayJoinRuns) Object.defineProperty(write, 'mayJoinRun', { value: false });
+    router.submit(write);
   }
 
   count(outcome: string): number {
@@ -230,6 +237,28 @@ t.test('with the default timeout, no call that is served from the fifth second o
   }
   t.equal(world.tookMs.length, 2 * 2_000);
   t.ok(Math.max(...world.tookMs) < 1_000, `at most ${Math.max(...world.tookMs)} ms`);
+});
+
+t.test('writes that wait for earlier writes to their keys are shed too', async (t) => {
+  const world = new World();
+  world.mayJoinRuns = false;
+  for (let ms = 0; ms < 6_000; ms++) {
+    if (ms === 4_000) world.tookMs.length = 0;
+    if (ms % 4 > 0) world.write(10_000, `k${ms % 17}`);
+    world.serve(ms % 4 === 0 ? 1 : 0);
+  }
+  t.equal(world.tookMs.length, 500);
+  t.ok(Math.max(...world.tookMs) < 1_000, `at most ${Math.max(...world.tookMs)} ms`);
+});
+
+t.test('writes that wait for a silent shard do not get those of another shard refused', async (t) => {
+  const world = new World();
+  for (let ms = 0; ms < 6_000; ms++) {
+    if (ms % 2 === 0) world.write(10_000, ms % 4 === 0 ? `k${ms}` : 'z');
+    world.queue.push(...world.flush().filter(({ operation }) => String(operation.key) !== 'z'));
+    world.serve(1);
+  }
+  t.strictSame([...world.outcomes], [['done', 1_500]]);
 });
 
 t.test('overload is shed even if the callers leave the client more than a second between responses', async (t) => {

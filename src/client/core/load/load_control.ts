@@ -7,8 +7,10 @@ import {
   inFlightGrowthOps,
   inFlightOpsInitial,
   inFlightOpsMin,
+  overloadGapMs,
   sendTimeMsMin,
   serviceIntervalMs,
+  serviceSamplesMin,
   serviceTargetMs,
   waitingOpsMin,
 } from '../../limits.js';
@@ -37,8 +39,13 @@ export class LoadControl {
   readonly #reads = new ServiceTime();
   readonly #writes = new ServiceTime();
   readonly #budgets = new OverloadBudgets();
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  /** The average latency of recent calls, including their wait in this client, and when it was last high. */
+  #callMs = 0;
+  #slowAtMs: number | null = null;
 
   constructor(inFlightOps: number, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>) {
+    this.#runtime = runtime;
     this.shedder = new LoadShedder(runtime, waitingOpsMin);
     this.window = new DelayWindow({
       targetMs: serviceTargetMs,
@@ -51,14 +58,30 @@ export class LoadControl {
   }
 
   /** Whether a new call may join the queue of operations. */
-  admits(timeoutMs: number, { waiting, inFlight, continued }: Backlog): boolean {
-    // The window bounds the latency of one request, but a transaction makes several. The requests beyond the
-    // calls that finish within half of the target therefore count as waiting.
-    const runningMax = Math.max(2 * inFlightOpsMin, (this.shedder.servedPerMs * serviceTargetMs) / 2);
-    const excess = continued > inFlightOpsMin ? Math.max(0, this.window.ops - runningMax) : 0;
+  admits(timeoutMs: number, backlog: Backlog): boolean {
+    const excess = this.#countExcess(backlog);
+    const waiting = backlog.waiting + excess;
     // While the window is still large, the queue forms at the stores.
-    const isCongested = waiting + excess >= waitingOpsMin || !this.window.isUncongested;
-    return !isCongested || this.shedder.admits(timeoutMs, waiting + excess, inFlight - excess);
+    const isCongested = waiting >= waitingOpsMin || !this.window.isUncongested;
+    return !isCongested || this.shedder.admits(timeoutMs, waiting, backlog.inFlight - excess);
+  }
+
+  /** Whether an operation that has not been sent must be dropped. */
+  hasWaitedTooLong({ lane, queuedMs, deadlineMs }: Operation, backlog: Backlog, nowMs: number): boolean {
+    const waiting = backlog.waiting + this.#countExcess(backlog);
+    return lane === 'queued' && this.shedder.hasWaitedTooLong(deadlineMs - queuedMs, nowMs - queuedMs, waiting);
+  }
+
+  /**
+   * Returns the operations in flight that count as waiting. The window bounds the latency of one request, but
+   * a transaction makes several, and a write may first wait for its keys. Operations also pile up for an
+   * unavailable shard, but then the calls that finish are fast.
+   */
+  #countExcess({ inFlight, continued }: Backlog): number {
+    if (this.#slowAtMs !== null && this.#runtime.nowMs() - this.#slowAtMs > overloadGapMs) this.#slowAtMs = null;
+    if (this.#slowAtMs === null && continued <= inFlightOpsMin) return 0;
+    const runningMax = Math.max(2 * inFlightOpsMin, (this.shedder.servedPerMs * serviceTargetMs) / 2);
+    return Math.max(0, (this.#slowAtMs === null ? this.window.ops : inFlight) - runningMax);
   }
 
   /** Returns an error if the operation has less time left than a response takes, or else null. */
@@ -71,17 +94,22 @@ export class LoadControl {
   }
 
   /** Records an operation that has its result. The later requests of a call that has begun do not count. */
-  recordCompleted({ lane, isBackground }: Operation): void {
-    if (lane === 'queued' && !isBackground) this.shedder.recordServed();
+  recordCompleted({ lane, isBackground, queuedMs }: Operation, nowMs = this.#runtime.nowMs()): void {
+    if (lane !== 'queued' || isBackground) return;
+    this.shedder.recordServed();
+    this.#callMs += (nowMs - queuedMs - this.#callMs) / serviceSamplesMin;
+    // Shedding keeps the latency just below the target, which must not end it.
+    if (this.#callMs > (this.#slowAtMs === null ? serviceTargetMs : serviceTargetMs / 4)) this.#slowAtMs = nowMs;
   }
 
   /** Records a successful response. */
   recordServed(operation: Operation, { continued }: Backlog, nowMs: number): void {
     if (operation.isBackground) return;
-    this.recordCompleted(operation);
+    this.recordCompleted(operation, nowMs);
+    const hasTransactions = continued > inFlightOpsMin;
     // The quick reads with which transactions begin would hide the queue of their commits at the stores.
-    const hidesCommits = continued > inFlightOpsMin && operation.lane === 'queued' && operation.kind !== OpKind.write;
-    if (!hidesCommits) this.window.observe(operation.writtenMs, nowMs);
+    const hidesCommits = hasTransactions && operation.lane === 'queued' && operation.kind !== OpKind.write;
+    if (!hidesCommits) this.window.observe(operation.writtenMs, nowMs, hasTransactions);
     this.#serviceTimeFor(operation).observe(nowMs - operation.writtenMs, nowMs);
     this.#budgets.find(operation.storeId, operation instanceof WriteOperation, nowMs)?.recordServed();
   }

@@ -69,19 +69,20 @@ export class LoadShedder {
       this.#retriesExpected--;
       this.#dropped--;
     }
+    this.#unserved = waiting + running + this.#dropped;
+    if (this.#unserved > this.#high) this.#high = this.#unserved;
     // The queue hardly changes in an iteration, and even reading the clock would double the cost of a
     // refusal.
     if (timeoutMs <= this.#refusedTimeoutMs) return false;
     const nowMs = this.#runtime.nowMs();
     if (nowMs - this.#lastActiveMs > limits.overloadGapMs) {
       // The high of an earlier load would hide the growth of this one.
-      this.#dropped = this.#high = this.#earlierHigh = 0;
+      this.#dropped = this.#earlierHigh = 0;
+      this.#high = this.#unserved = waiting + running;
       this.#growthMs = null;
     }
     this.#lastActiveMs = nowMs;
     this.#hasArrivalInInterval = true;
-    this.#unserved = waiting + running + this.#dropped;
-    if (this.#unserved > this.#high) this.#high = this.#unserved;
     const isFull = this.#isOverloaded(timeoutMs, waiting) && waiting > this.#servedPerMs * allowedWaitMs(timeoutMs);
     if (isFull) this.#refusedTimeoutMs = timeoutMs;
     return !isFull;
@@ -127,9 +128,18 @@ export class LoadShedder {
     const sustainedMs = timeoutMs * limits.overloadTimeoutShare;
     if (this.#unserved <= this.#servedPerMs * sustainedMs) return false;
     const floodCalls = limits.flood.calls * Math.max(1, timeoutMs / limits.timeoutMsDefault);
-    return (
-      this.#growthMs > sustainedMs || (this.#growthIntervals >= limits.flood.intervals && this.#unserved > floodCalls)
-    );
+    if (this.#growthIntervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
+    // The current interval counts too, because callers that saturate the process keep it from ending.
+    return this.#growthMs + (this.#isGrowing() ? this.#addedGrowthMs(this.#lastActiveMs) : 0) > sustainedMs;
+  }
+
+  #isGrowing(): boolean {
+    return this.#high - this.#earlierHigh > this.#servedInInterval * limits.overloadGrowthShareMin;
+  }
+
+  /** A long interval may be a stall, but also a process whose callers leave it no time to read responses. */
+  #addedGrowthMs(nowMs: number): number {
+    return this.#calmMs + Math.min(nowMs - this.#intervalStartMs, limits.overloadGapMs);
   }
 
   #deliverRefusals(): void {
@@ -154,11 +164,9 @@ export class LoadShedder {
     this.#servedPerMs = kept * this.#servedPerMs + ((1 - kept) * this.#servedInInterval) / elapsedMs;
     // No call can arrive while the process drops a large backlog, which must not end the overload.
     const calmMs = this.#hasArrivalInInterval ? elapsedMs : limits.overloadIntervalMs;
-    if (this.#high - this.#earlierHigh > this.#servedInInterval * limits.overloadGrowthShareMin) {
-      // A long interval may be a stall, but also a process whose callers leave it no time to read responses.
-      const addedMs = this.#calmMs + Math.min(elapsedMs, limits.overloadGapMs);
+    if (this.#isGrowing()) {
       this.#growthIntervals = this.#growthMs === null ? 1 : this.#growthIntervals + 1;
-      this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + addedMs;
+      this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + this.#addedGrowthMs(nowMs);
       this.#calmMs = 0;
     } else if (this.#growthMs !== null && (this.#calmMs += calmMs) > limits.overloadGapMs) {
       this.#growthMs = null;

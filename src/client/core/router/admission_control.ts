@@ -5,7 +5,7 @@ import { ClientAdmission } from '../load/client_admission.js';
 import type { LoadControl } from '../load/load_control.js';
 import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
 import { type Operation, WriteOperation } from './operation.js';
-import { overloadedError } from './operation_errors.js';
+import { isUncertain, overloadedError } from './operation_errors.js';
 import { RangeWrite } from './range_write.js';
 import type { RouterLimits } from './router_port.js';
 import { SuspendableWrite } from './suspendable_write.js';
@@ -68,8 +68,8 @@ export class AdmissionControl {
       return this.#queueFullError();
     }
     this.#wheel.add(operation, operation.deadlineMs);
+    operation.queuedMs = this.#runtime.nowMs();
     if (entry === 'admitted') this.#begin(operation);
-    else operation.queuedMs = this.#runtime.nowMs();
     return null;
   }
 
@@ -82,6 +82,7 @@ export class AdmissionControl {
 
   /** Admits a part of an already admitted operation, without waiting for a slot. */
   add(part: Operation): void {
+    part.queuedMs = this.#runtime.nowMs();
     if (!part.isBackground) this.admission.add(part);
     this.#wheel.add(part, part.deadlineMs);
   }
@@ -135,16 +136,13 @@ export class AdmissionControl {
       const next = write ?? this.admission.next();
       if (next === null) break;
       if (next.done || this.wouldMissDeadline(next, nowMs)) continue;
-      if (write !== null) this.#router.start(write);
-      else if (this.#hasWaitedTooLong(next, nowMs)) this.#router.shed(next);
+      // A write that has waited for its keys may have been sent with another one, or be a part of a batch.
+      const mayShed = write === null || (write.divide === null && !isUncertain(write));
+      if (mayShed && this.#load.hasWaitedTooLong(next, this.admission, nowMs)) this.#router.shed(next);
+      else if (write !== null) this.#router.start(write);
       else this.#begin(next);
     }
     this.#isAdmitting = false;
-  }
-
-  #hasWaitedTooLong({ lane, queuedMs, deadlineMs }: Operation, nowMs: number): boolean {
-    const { waiting } = this.admission;
-    return lane === 'queued' && this.#load.shedder.hasWaitedTooLong(deadlineMs - queuedMs, nowMs - queuedMs, waiting);
   }
 
   /** Returns a write that has a slot and no longer waits for another write, or null. */

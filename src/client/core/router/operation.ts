@@ -108,7 +108,7 @@ export abstract class Operation implements WireOp, WheelEntry {
 
   state: OperationState = 'waiting';
   lane: Lane = 'queued';
-  /** When it began to wait for an in-flight slot. */
+  /** When it was submitted. */
   queuedMs = 0;
   /** True while it counts as in flight. */
   admitted = false;
