@@ -13,12 +13,19 @@ from skerry._runtime import now
 
 SHED_LIMIT = "waitingMarginMs"
 
+_SHED_ERROR = SkerryError(
+    "CLIENT_OVERLOADED",
+    "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later",
+    retryable=True,
+    details={"limit": SHED_LIMIT},
+)
+
 
 def shed_error() -> SkerryError:
-    message = (
-        "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later"
-    )
-    return SkerryError("CLIENT_OVERLOADED", message, retryable=True, details={"limit": SHED_LIMIT})
+    """Copies an error, because the constructor would be most of the cost of a refusal."""
+    error = Exception.__new__(type(_SHED_ERROR), *_SHED_ERROR.args)
+    error.__dict__ = _SHED_ERROR.__dict__.copy()
+    return error
 
 
 def _allowed_wait(timeout: float) -> float:
