@@ -17,10 +17,8 @@ interface EntryPoint {
 const loadNames = ['get', 'put', 'counter', 'atomic', 'transaction', 'hot-key'] as const;
 type LoadName = (typeof loadNames)[number];
 
-const withLock = { lockTtlMs: 3_000 };
 const javaScript = {
   goal: { goodput: 0.8, p50Ms: 1_000 },
-  request: withLock,
   loads: {
     get: ['get entry', 2_048],
     put: ['put', 2_048],
@@ -43,17 +41,18 @@ const loads = {
 const entryPoints = {
   node: { ...javaScript, start: (skerry) => Promise.resolve(skerry) },
   node4: { ...javaScript, start: (skerry) => skerry.startClients(4) },
-  go: { goal, loads, request: withLock, start: (skerry) => skerry.startGoClient() },
-  python: { goal, loads, request: withLock, start: (skerry) => skerry.startPythonClient(findPython(), 'client') },
+  go: { goal, loads, start: (skerry) => skerry.startGoClient() },
+  python: { goal, loads, start: (skerry) => skerry.startPythonClient(findPython(), 'client') },
   gateway: {
     goal,
     loads: { get: ['get', 256], put: ['put', 256], transaction: ['put once', 256] },
+    request: { lockTtlMs: undefined },
     start: (skerry) => skerry.startGatewayClient(),
   },
   redis: {
     goal,
     loads: { get: ['get', 16], put: ['put', 16] },
-    request: { pipeline: 128 },
+    request: { pipeline: 128, lockTtlMs: undefined },
     start: (skerry) => skerry.startRedisClient(),
   },
 } satisfies Record<string, EntryPoint>;
@@ -70,6 +69,7 @@ const specs = {
   peak: { kind: 'number', about: 'seconds in which the peak is measured', default: 4, min: 0.1, max: 3_600 },
   onset: { kind: 'number', about: 'seconds of overload that are not measured', default: 4, min: 0, max: 3_600 },
   seconds: { kind: 'number', about: 'measured seconds of overload', default: 16, min: 0.1, max: 3_600 },
+  lock: { kind: 'number', about: 'TTL in seconds of the lock that each client holds', default: 3, min: 1, max: 3_600 },
   runs: { kind: 'integer', about: 'runs of each case', default: 1, min: 1, max: 1_000 },
 } as const;
 
@@ -77,7 +77,7 @@ const specs = {
  * `npm run bench -- overload` measures the peak of each load with callers that await their calls. It then
  * starts calls at --factor times that rate, as independent callers do, and counts those that succeed after
  * the onset. Latency is measured from the time at which a call was due. The clients have their default
- * settings, and hold a lock with a TTL of three seconds meanwhile.
+ * settings, and hold a lock meanwhile.
  */
 export const run = workload('overload', specs, async (options, report) => {
   const through = parseSelection('through', options.through, entryNames);
@@ -86,6 +86,7 @@ export const run = workload('overload', specs, async (options, report) => {
   await using systems = new Systems();
   const skerry = await systems.startSkerry({ shards: options.shards, redis: through.includes('redis') });
   const data = { keys: options.keys, valueBytes: options.value };
+  const lockTtlMs = options.lock * 1000;
   const rows = [['case', 'peak/s', 'offered', 'goodput', 'p50 ms', 'p99 ms', 'locks lost', 'result']];
   for (const name of through) {
     const entry: EntryPoint = entryPoints[name];
@@ -98,7 +99,7 @@ export const run = workload('overload', specs, async (options, report) => {
       const [operation, callers] = entry.loads[load] ?? [];
       if (operation === undefined || callers === undefined) continue;
       const group = `${name} ${load}`;
-      const request = { ...data, ...entry.request, operation, callers: callers / generators.length };
+      const request = { ...data, lockTtlMs, ...entry.request, operation, callers: callers / generators.length };
       for (let at = 0; at < options.runs; at++) {
         const closedLoop = { ...request, settleSeconds: at === 0 ? options.warmup : 1, seconds: options.peak };
         const peak = (await runAll(generators, closedLoop)).measured / options.peak;
@@ -133,7 +134,9 @@ export const run = workload('overload', specs, async (options, report) => {
 
 /** Adds up the counts of several generators. The percentiles are those of the slowest one. */
 async function runAll(generators: readonly LoadGenerator[], request: LoadRequest) {
-  const results = await Promise.all(generators.map((generator) => generator.run(request)));
+  const results = await Promise.all(
+    generators.map((generator, at) => generator.run({ ...request, firstCaller: at * request.callers })),
+  );
   const sum = (count: (result: LoadResult) => number): number => results.reduce((all, one) => all + count(one), 0);
   return {
     measured: sum(({ measured }) => measured),

@@ -50,7 +50,8 @@ export class Operations {
       case 'counter':
         return (key) => kv.increment(['counter', key]);
       case 'atomic':
-        return async (_, caller) => {
+        return async (_, ownCaller) => {
+          const caller = (request.firstCaller ?? 0) + ownCaller;
           const write = kv.atomic().check({ key: ['order', caller, 'lock'], revision: null });
           const { ok } = await write
             .set(['order', caller, 'head'], record)

@@ -81,9 +81,12 @@ export function startGoGenerator(
   return LoadGenerator.start(join(goBinaries, 'load'), args, reader);
 }
 
-/** Returns an interpreter with the dependencies of the Python client. @throws UsageError if there is none */
+/** Returns an interpreter for the Python client, preferably $PYTHON. @throws UsageError if there is none */
 export function findPython(): string {
-  const candidates = [join(packageRoot, '.build', 'tools', 'python', 'bin', 'python'), 'python3'];
+  const candidates = [
+    process.env['PYTHON'] ?? join(packageRoot, '.build', 'tools', 'python', 'bin', 'python'),
+    'python3',
+  ];
   const found = candidates.find((python) => spawnSync(python, ['-c', 'import grpc, google.rpc']).status === 0);
   if (found !== undefined) return found;
   throw new UsageError('Activate a virtual environment with the packages of clients/python/requirements-dev.txt.');

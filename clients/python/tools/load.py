@@ -134,11 +134,19 @@ async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> 
             await call(began)
 
     async def call_at_rate(rate: float) -> None:
-        started, running = 0, set[asyncio.Task[None]]()
+        started, running, loop = 0, set[asyncio.Task[None]](), asyncio.get_running_loop()
         while (current := time.perf_counter()) < end:
             while (due := first + started / rate) < current:
-                running.add(task := asyncio.create_task(call(due)))
-                task.add_done_callback(running.discard)
+                if sys.version_info >= (3, 12):
+                    # Scheduling a task costs several times as much as the refusal of its call.
+                    task = asyncio.Task(call(due), loop=loop, eager_start=True)
+                else:
+                    task = loop.create_task(call(due))
+                if task.done():
+                    task.result()
+                else:
+                    running.add(task)
+                    task.add_done_callback(running.discard)
                 started += 1
             await asyncio.sleep(0.005)
         await asyncio.gather(*running)
