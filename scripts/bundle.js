@@ -1,9 +1,10 @@
 // Joins the compiled modules of the servers, the `skerry` command and `skerry/embedded` into a few files in
 // dist/programs. Node.js spends more time on finding and linking 500 modules than on running them.
-// Dependencies stay separate packages, except the AWS SDK and in the single files below. The library
-// (`import 'skerry'`) is not bundled.
+// Dependencies stay separate packages, except the AWS SDK, the date parser and in the single files below.
+// The library (`import 'skerry'`) is not bundled.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { bundleAwsSdk } from './bundle_aws_sdk.js';
 import { formatLicences } from './bundled_licences.js';
@@ -39,16 +40,24 @@ const keepDynamicImports = {
     ),
 };
 
+/** The command uses only the English parser of chrono-node, whose whole package takes 9 MB on disk. */
+const includeDateParser = {
+  name: 'include-date-parser',
+  setup: (bundler) =>
+    bundler.onResolve({ filter: /^chrono-node\// }, ({ path }) => ({ path: fileURLToPath(import.meta.resolve(path)) })),
+};
+
 const common = {
   outdir: programsFolder,
   bundle: true,
   format: 'esm',
   platform: 'node',
   logLevel: 'warning',
+  metafile: true,
   write: false,
 };
 const [shared, single] = await Promise.all([
-  build({ ...common, entryPoints: programs, splitting: true, packages: 'external' }),
+  build({ ...common, entryPoints: programs, splitting: true, packages: 'external', plugins: [includeDateParser] }),
   build({
     ...common,
     entryPoints: singleFiles,
@@ -58,14 +67,18 @@ const [shared, single] = await Promise.all([
     mainFields: ['module', 'main'],
     minifyWhitespace: true,
     lineLimit: 160,
-    metafile: true,
     banner: { js: '// The licences of this file are in embedded.licenses.txt.' },
   }),
 ]);
 
-const notice = formatLicences('embedded.js and its threads contain', Object.keys(single.metafile.inputs));
-const licences = { path: resolve(programsFolder, 'embedded.licenses.txt'), contents: Buffer.from(notice) };
-const outputFiles = [...shared.outputFiles, ...single.outputFiles, licences];
+const licences = [
+  ['skerry.licenses.txt', 'The files of the skerry command contain', shared],
+  ['embedded.licenses.txt', 'embedded.js and its threads contain', single],
+].map(([name, subject, { metafile }]) => ({
+  path: resolve(programsFolder, name),
+  contents: Buffer.from(formatLicences(subject, Object.keys(metafile.inputs))),
+}));
+const outputFiles = [...shared.outputFiles, ...single.outputFiles, ...licences];
 
 // Unchanged files are left alone, because a running cluster may be loading them.
 const stale = new Set(filesIn([programsFolder]).map((file) => resolve(file)));

@@ -3,7 +3,7 @@
 //   skerry-client   the client and its adapters, without dependencies
 //   skerry          the client, servers, command-line tool and test helpers
 // Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also
-// builds a complete skerry package, but that one has source maps.
+// builds a complete skerry package, but that one has the declarations of all internal modules.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -25,13 +25,13 @@ const rewrite = (text, change) =>
   text.replace(specifiers, (match, before, quote, name) => `${before}${quote}${change(name) ?? name}${quote}`);
 const typesOf = (path) => path.replace(/\.js$/, '.d.ts');
 
-/** Returns all compiled files that the entry points import transitively, including imports of types. */
-function closure(entries) {
+/** Returns the modules that the entry points import transitively, by default in their code or their types. */
+function closure(entries, filesOf = (path) => [path, typesOf(path)]) {
   const found = new Set();
   const visit = (path) => {
     if (found.has(path)) return;
     found.add(path);
-    for (const file of [path, typesOf(path)]) {
+    for (const file of filesOf(path)) {
       rewrite(readClean(file), (name) => void (name.startsWith('.') && visit(join(dirname(file), name))));
     }
   };
@@ -72,7 +72,7 @@ const clientFiles = closure(exported.filter(([name]) => isOfClient(name)).map(([
 
 /** Returns the client's README. It reuses the main README's example and refers to skerry for the docs. */
 function clientReadme(description) {
-  const [example] = readFileSync('README.md', 'utf8').match(/^```ts\n.*?^```\n/ms);
+  const [example] = readFileSync('README.md', 'utf8').match(/^```ts\nimport \{ connect \}.*?^```\n/ms);
   return `# ${clientName}
 
 ${description}, with its adapters and nothing else.
@@ -121,10 +121,12 @@ function makeClient(directory) {
 }
 
 function makeServers(directory) {
-  for (const file of compiledProductFiles()) {
-    if (/\.(js|d\.ts)$/.test(file) && hasSource(file)) write(directory, file, readCompiled(file));
-  }
-  for (const path of [programsFolder, ...whole.files.filter((path) => !path.startsWith('dist/'))]) {
+  // A program can import only the exports, so it needs only the declarations that those refer to.
+  const typed = exported.map(([, { types }]) => types.slice(2).replace(/\.d\.ts$/, '.js'));
+  const declarations = [...closure(typed, (path) => [typesOf(path)])].map(typesOf);
+  const code = compiledProductFiles().filter((file) => file.endsWith('.js') && hasSource(file));
+  for (const file of [...code, ...declarations]) write(directory, file, readCompiled(file));
+  for (const path of [programsFolder, ...whole.files.filter((path) => !/^!?dist\//.test(path))]) {
     cpSync(path, join(directory, path), { recursive: true });
   }
   const { description, main, types, exports, bin, dependencies } = whole;

@@ -16,7 +16,14 @@ const isClone = (await projects.run(packageRoot, 'sh', ['-c', 'git rev-parse HEA
 const skip = isClone ? await projects.skip() : 'this is not a git clone, or git is not installed';
 
 /** The development dependencies that scripts/build.js needs. */
-const buildTools = ['@aws-sdk/client-s3', '@smithy/core', '@types/node', '@typescript/native', 'esbuild'];
+const buildTools = [
+  '@aws-sdk/client-s3',
+  '@smithy/core',
+  '@types/node',
+  '@typescript/native',
+  'chrono-node',
+  'esbuild',
+];
 
 /**
  * npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file.
