@@ -5,15 +5,19 @@ import { placementPort } from '../../src/tools/cli/playground/limits.js';
 import { blocks } from '../support/pages.js';
 import type { Projects } from './projects.js';
 
-export const [connectExample = '', embeddedExample = '', testingExample = ''] = blocks('README.md', 'ts');
+export const [embeddedExample = '', connectExample = '', testingExample = ''] = blocks('README.md', 'ts');
 
 /**
- * Writes the examples of the README into a project. Only the address differs from the printed text, because
- * the playground moves to another port if its own is taken.
+ * Writes the examples of the README and the guide into a project. Only the address differs from the printed
+ * text, because the playground moves to another port if its own is taken.
  */
 export function writeExamples(directory: string): void {
-  const connecting = connectExample.replace(`'127.0.0.1:${placementPort}'`, 'process.env.SKERRY_PLACEMENT');
-  writeFileSync(join(directory, 'try.mjs'), connecting);
+  const [openingExample = '', orderExample = ''] = blocks('docs/guide.md', 'ts');
+  const useAddress = (code: string): string =>
+    code.replace(`'127.0.0.1:${placementPort}'`, 'process.env.SKERRY_PLACEMENT');
+  writeFileSync(join(directory, 'try.mjs'), useAddress(connectExample));
+  writeFileSync(join(directory, 'first.mjs'), openingExample);
+  writeFileSync(join(directory, 'order.mjs'), useAddress(orderExample));
   writeFileSync(join(directory, 'embedded.mjs'), embeddedExample);
   writeFileSync(join(directory, 'testing.mjs'), testingExample);
 }

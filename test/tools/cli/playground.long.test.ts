@@ -9,6 +9,8 @@ import { findNodeObstacle } from '../../../src/storage/dev/rocksdb_dev_engine.js
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
 import { freePorts, releasePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
+import { packageRoot } from '../../../src/base/package_root.js';
+import { startTour } from '../../packages/tour.js';
 import { hidingPackages } from '../../storage/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
@@ -89,6 +91,14 @@ t.test(
     t.equal((await run).stdout.toString(), 'yes', 'a data directory that was named is kept');
   },
 );
+
+t.test('the tour works with one replica and a hash keyspace, and then suggests no crash', async (t) => {
+  const flags = ['--stores', '1', '--shards', '1'];
+  const { text, stop } = await startTour(t, packageRoot, [process.execPath, 'bin/skerry.js', 'playground', ...flags]);
+  t.match(text, /shard split \d+\n[^]*move-replica \d+ --from 1 --to 2\n[^]*still have 50,000 keys/);
+  t.notMatch(text, /kill -9/);
+  t.equal(await stop(), 0);
+});
 
 const obstacle = findNodeObstacle();
 const noDevEngine = obstacle !== null && `THE DEVELOPMENT ENGINE IS NOT TESTED: ${obstacle}`;

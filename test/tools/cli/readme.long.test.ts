@@ -37,11 +37,15 @@ t.test('the examples in the documentation', async (t) => {
   );
   const files: Record<string, string> = {};
   for (const [page, names] of programs) {
-    const code = blocks(page, 'ts')[0] ?? '';
+    const code = blocks(page, 'ts').find((block) => !block.includes('skerry/embedded')) ?? '';
     t.match(code, /^import .* from 'skerry';/);
     for (const name of names) files[name] = here(code);
   }
-  const snippets = [...blocks('docs/client.md', 'ts').slice(1), ...blocks('docs/deno_kv.md', 'ts')];
+  const snippets = [
+    ...blocks('docs/client.md', 'ts').slice(1),
+    ...blocks('docs/deno_kv.md', 'ts'),
+    ...blocks('docs/guide.md', 'ts').slice(0, 1),
+  ];
   for (const [i, code] of snippets.entries()) {
     files[`snippet${i}.mts`] = `${code.startsWith('import ') ? '' : around}${code}`;
   }
@@ -64,26 +68,17 @@ t.test('the examples in the documentation', async (t) => {
     });
   }
 
-  // Each `npm exec` costs several times as much as the command that it starts, so only the README uses it.
-  const launcher = 'npm exec -- skerry';
-  for (const [page, skerry] of [
-    ['README.md', launcher],
-    ['docs/command_line.md', skerryInShell()],
-  ] as const) {
-    await t.test(
-      `${page}: the shell examples run, except those that need a specific shard, file or administrator`,
-      async (t) => {
-        const script = blocks(page, 'sh').find((block) => block.includes('SKERRY_PLACEMENT=')) ?? '';
-        const lines = here(script)
-          .replace('--to backups', `--to ${testDirectory(t)}/backups`)
-          .split('\n');
-        const runnable = lines.filter((line) => !/move-replica|why|policy|drain|access require/.test(line));
-        t.ok(runnable.length > 4, 'most of it');
-        const commands = runnable.map((line) => line.replace(/^(?:npm exec -- )?skerry(?= )/, () => skerry));
-        const { code, stdout, stderr } = await run('sh', ['-ec', commands.join('\n')]);
-        t.equal(code, 0, stderr);
-        t.match(stdout.toString(), /^hello/);
-      },
-    );
-  }
+  // test/packages/first_steps.ts runs the commands of the README and the guide.
+  await t.test('the shell examples run, except those that need a specific shard, file or administrator', async (t) => {
+    const script = blocks('docs/command_line.md', 'sh').find((block) => block.includes('SKERRY_PLACEMENT=')) ?? '';
+    const lines = here(script)
+      .replace('--to backups', `--to ${testDirectory(t)}/backups`)
+      .split('\n');
+    const runnable = lines.filter((line) => !/move-replica|why|policy|drain|access require/.test(line));
+    t.ok(runnable.length > 4, 'most of it');
+    const commands = runnable.map((line) => line.replace(/^(?:npm exec -- )?skerry(?= )/, () => skerryInShell()));
+    const { code, stdout, stderr } = await run('sh', ['-ec', commands.join('\n')]);
+    t.equal(code, 0, stderr);
+    t.match(stdout.toString(), /^hello/);
+  });
 });

@@ -92,7 +92,7 @@ async function takePictures(browser: Browser, scene: Scene): Promise<void> {
   await shared.close();
 }
 
-const cities = sampleCities();
+const cities = sampleCities(4_000);
 
 async function useCatalog(client: SkerryClient, elapsedMs: number): Promise<void> {
   const country = countries[Math.floor(elapsedMs / 1_000 / importSeconds) % countries.length] ?? '';

@@ -32,9 +32,9 @@ const healthCodes: Readonly<Record<Health, number>> = {
   'not known yet': exitCodes.notKnownYet,
 };
 
-/** A terminal shows the standard terms. Other output keeps the words that scripts may compare. */
-export function describeHealth(health: Health, isTerminal = process.stdout.isTTY): string {
-  if (!isTerminal || health === 'not known yet') return health;
+/** A terminal and the tour show the standard terms. Other output keeps the words that scripts may compare. */
+export function describeHealth(health: Health, isForPeople = process.stdout.isTTY): string {
+  if (!isForPeople || health === 'not known yet') return health;
   return health === 'sound' ? 'healthy' : 'unhealthy';
 }
 

@@ -10,6 +10,7 @@ import { message } from '../output.js';
 import { exitCodeOfSignal, onStopSignal } from '../stop_signals.js';
 import { placementPort, playgroundStoresMax, redisPort } from './limits.js';
 import { type LocalCluster, startLocalCluster } from '../../local_cluster/local_cluster.js';
+import { sampleSplitKeys } from './sample_cities.js';
 import { tour } from './tour.js';
 
 /** Accept any engine, because the default one has no binary for some systems on which users try Skerry. */
@@ -110,7 +111,8 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
       signal: aborted,
     });
     aborted.throwIfAborted();
-    await cluster.createKeyspace('default', flags.shards === undefined ? {} : { shards: flags.shards });
+    const ordered = flags.exec === undefined ? { splitKeys: sampleSplitKeys } : {};
+    await cluster.createKeyspace('default', flags.shards === undefined ? ordered : { shards: flags.shards });
     aborted.throwIfAborted();
     if (flags.exec !== undefined) {
       const child = await ChildCommand.start(flags.exec, null, cluster.environment);

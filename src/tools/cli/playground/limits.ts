@@ -8,3 +8,19 @@ export const redisPort = 6_379;
 
 /** The maximum number of stores in a playground. */
 export const playgroundStoresMax = 32;
+
+/** The sample data starts in this many shards, so that each of three stores leads some of them. */
+export const sampleShards = 5;
+
+/** A table has at most this many shards, so that it fits on a screen. */
+export const shardsShownMax = 12;
+
+/** The interval at which the playground asks placement for the leaders after the tour. */
+export const leaderPollMs = 500;
+
+/** A shard without a majority never elects a leader, so the playground stops waiting after this time. */
+export const electionWaitMsMax = 20_000;
+
+/** Placement may be changing a shard that the tour has chosen. The tour then pauses and chooses again. */
+export const changeAttemptsMax = 300;
+export const changeRetryMs = 100;

@@ -1,3 +1,5 @@
+import { sampleShards } from './limits.js';
+
 /** A fictional city. The tour imports these as sample data. */
 export interface SampleCity {
   readonly cityId: number;
@@ -10,10 +12,17 @@ const countries = 'AR AU BR CA CN DE EG ES FR GB ID IN IS IT JP KE MX NG NO NZ P
 const prefixes = ['North ', 'South ', 'East ', 'West ', 'New ', 'Old ', ''];
 const stems = ['Ash', 'Birch', 'Clay', 'Elm', 'Fern', 'Gull', 'Heath', 'Mill', 'Oak', 'Reed', 'Stone'];
 const suffixes = ['bay', 'bridge', 'cliff', 'field', 'ford', 'haven', 'holm', 'mouth', 'port', 'wick'];
-const citiesPerCountry = 4_000;
 
-/** Returns 100,000 cities, the same on every call, ordered by country. Ids start at 1 in each country. */
-export function sampleCities(): SampleCity[] {
+/** The key prefix of each country, in ascending order. */
+export const countryPrefixes: readonly string[] = countries.map((country) => `city/${country}`);
+
+/** These keys divide the cities into shards of equal size. */
+export const sampleSplitKeys: string[] = countryPrefixes.filter(
+  (_, index) => index > 0 && index % (countries.length / sampleShards) === 0,
+);
+
+/** Returns the same cities on every call, ordered by country. Ids start at 1 in each country. */
+export function sampleCities(citiesPerCountry = 2_000): SampleCity[] {
   return countries.flatMap((country, countryIndex) =>
     Array.from({ length: citiesPerCountry }, (_, index) => {
       // Multiplying by a prime scatters consecutive ids.

@@ -1,32 +1,52 @@
+import { once } from 'node:events';
+import { plural } from '../../../base/plural.js';
 import { type AdminClient, SkerryClient, SkerryError } from '../../../client/index.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
-import { OperatorState } from '../../../gen/skerry/v1/admin.js';
-import { clusterText, clusterView } from '../commands/cluster_command.js';
-import { ProgressBar, write } from '../output.js';
-import { shardView, type ShardView } from '../commands/shard_view.js';
+import { clusterView, describeHealth } from '../commands/cluster_command.js';
+import { message, ProgressBar, write } from '../output.js';
+import type { ShardView } from '../commands/shard_view.js';
 import { transferInFlightMax } from '../limits.js';
 import type { LocalCluster } from '../../local_cluster/local_cluster.js';
+import { reportElections } from './elections.js';
 import { cityKey, sampleCities } from './sample_cities.js';
+import { formatMove, type Move, moveReplicaTo, splitShard } from './shard_changes.js';
+import { formatShards, readShards } from './shard_table.js';
 
-/** The tour imports sample data, reads some of it back, moves a replica, and suggests commands to try. */
-export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
+/**
+ * The tour imports sample data, reads some of it back, splits a shard, moves a replica, and suggests commands
+ * to try. It then reports the elections that follow the exit of a store, until it is aborted.
+ */
+export function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
+  return cluster.withAdmin((admin) => runTour(cluster, admin, aborted));
+}
+
+async function runTour(cluster: LocalCluster, admin: AdminClient, aborted: AbortSignal): Promise<void> {
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000, shedLoad: false });
-  const closeClient = (): void => client.close();
-  aborted.addEventListener('abort', closeClient, { once: true });
+  for (const one of [client, admin]) aborted.addEventListener('abort', () => one.close(), { once: true });
+  let move: Move;
   try {
+    aborted.throwIfAborted();
     await importCities(client);
     await readSamples(client);
-    await cluster.withAdmin((admin) => moveOneReplica(cluster, admin, client));
-    await cluster.withAdmin(async (admin) => {
-      await say('\nThe cluster now (skerry cluster status):\n');
-      await write(`${clusterText(clusterView(await admin.clusterStatus()))}\n`);
-    });
+    move = await changeShards(cluster, admin);
+    await say(`  The shards still have ${(await client.count({})).toLocaleString('en')} keys.`);
   } finally {
-    aborted.removeEventListener('abort', closeClient);
     client.close();
   }
-  await write(formatNextSteps(cluster));
-  if (!aborted.aborted) await new Promise((resolve) => aborted.addEventListener('abort', resolve, { once: true }));
+  const shards = await readShards(admin);
+  const { health } = clusterView(await admin.clusterStatus());
+  await say(`\nThe cluster now has ${plural(shards.length, 'shard')} on ${cluster.stores.length} stores:`);
+  await say(`${formatShards(shards)}  Status: ${describeHealth(health, true)}\n`);
+  await write(formatNextSteps(cluster, shards, move));
+  try {
+    await reportElections(admin, cluster.stores, shards, aborted);
+  } catch (error) {
+    if (aborted.aborted) return;
+    if (!(error instanceof SkerryError)) throw error;
+    // The user may kill placement or enable authentication, and the servers must keep running then.
+    message(`The playground no longer reports elections: ${error.message}`);
+    await once(aborted, 'abort');
+  }
 }
 
 async function say(text: string): Promise<void> {
@@ -61,63 +81,36 @@ async function readSamples(client: SkerryClient): Promise<void> {
   await say(`  get city/IS/0: ${missing === null ? 'no such city' : 'unexpectedly found'}`);
 }
 
-/** Starts another store, moves a replica of one shard to it, and shows that no data is missing. */
-async function moveOneReplica(cluster: LocalCluster, admin: AdminClient, client: SkerryClient): Promise<void> {
-  await say('\nStarting one more store and moving a replica to it:');
-  const server = await cluster.addStore();
-  const target = server.ready.storeId ?? 0;
-  const { before, from } = await moveFollowerTo(admin, target);
-  const after = shardView(await admin.getShard(before.shardId));
-  await say(`  skerry shard move-replica ${before.shardId} --from ${from} --to ${target}`);
-  await say(
-    `  shard ${before.shardId} before: ` +
-      `${listLocations(before)}\n  shard ${before.shardId} after:  ${listLocations(after)}`,
-  );
-  const rows = await client.count({});
-  await say(`  all shards together still have ${rows.toLocaleString('en')} keys`);
+async function changeShards(cluster: LocalCluster, admin: AdminClient): Promise<Move> {
+  await say('\nEach shard is a Raft group with its own leader. LEADER and VOTERS are store ids:');
+  await say(formatShards(await readShards(admin)));
+  await say('Splitting a shard, starting one more store, and moving a replica to it:');
+  const [split, started] = await Promise.allSettled([splitShard(admin), cluster.addStore()]);
+  // A store that is still starting would outlive the cleanup, so a failure waits for both steps.
+  if (split.status === 'rejected') throw split.reason;
+  if (started.status === 'rejected') throw started.reason;
+  return moveReplicaTo(admin, started.value.ready.storeId ?? 0);
 }
 
-function listLocations(shard: ShardView): string {
-  const stores = shard.replicas.map((r) => r.storeId).join(', ');
-  return (
-    `replicas on stores ${stores}; leader on ${shard.leaderStoreId}; ` +
-    `epoch ${shard.epoch.confVer}.${shard.epoch.version}`
-  );
+/** Suggests killing the store with the most leaders, unless a shard would lose its majority. */
+function formatCrash(cluster: LocalCluster, shards: readonly ShardView[]): string {
+  // Redis clients of the playground connect to the first store.
+  const [victim] = cluster.stores
+    .slice(1)
+    .filter(({ running }) => running)
+    .map(({ pid, ready: { storeId = 0 } }) => ({
+      pid,
+      storeId,
+      led: shards.filter(({ leaderStoreId }) => leaderStoreId === storeId).length,
+    }))
+    .sort((a, b) => b.led - a.led);
+  if (victim === undefined || shards.some(({ replicas }) => replicas.length < 3)) return '';
+  return `  kill -9 ${victim.pid}    # store ${victim.storeId}; this terminal then shows which shards elect a leader\n`;
 }
 
-/**
- * Moves a follower of the first shard that has no running operator. Placement balances towards the new store
- * at the same time, so it may begin to move the chosen shard first; then the next shard is tried.
- */
-async function moveFollowerTo(admin: AdminClient, target: number): Promise<{ before: ShardView; from: number }> {
-  let lastError: unknown = new Error('there is no shard without a replica on the new store');
-  for await (const { route } of admin.listShards('default')) {
-    const before = shardView(await admin.getShard(route?.shard?.shardId ?? 0));
-    const from = before.replicas.find((r) => r.storeId !== before.leaderStoreId)?.storeId;
-    if (from === undefined || before.operator !== null || before.replicas.some((r) => r.storeId === target)) continue;
-    try {
-      const move = { shardId: before.shardId, fromStoreId: from, toStoreId: target, wait: true };
-      const { state, reason } = await admin.moveReplica(move);
-      if (state === OperatorState.SUCCESS) return { before, from };
-      lastError = new Error(`the move of shard ${before.shardId} did not succeed: ${reason}`);
-    } catch (error) {
-      const taken = error instanceof SkerryError && ['FAILED_PRECONDITION', 'ALREADY_EXISTS'].includes(error.code);
-      if (!taken) throw error;
-      lastError = error;
-    }
-  }
-  throw lastError;
-}
-
-function formatNextSteps(cluster: LocalCluster): string {
-  // Suggest killing the second store, because Redis clients of the playground connect to the first.
-  // With fewer than three stores, the shards would lose their quorum.
-  const victim = cluster.stores.length >= 3 ? cluster.stores[1] : undefined;
-  const crash =
-    victim === undefined
-      ? ''
-      : `  kill -9 ${victim.pid}        # ${victim.name}; ` +
-        'then keep reading and writing, and run: skerry cluster health\n';
+function formatNextSteps(cluster: LocalCluster, shards: readonly ShardView[], move: Move): string {
+  // The balancer leaves a manually moved shard alone, so this command stays valid.
+  const moveBack = formatMove({ ...move, fromStoreId: move.toStoreId, toStoreId: move.fromStoreId });
   const exports = Object.entries(cluster.environment)
     .filter(([, value]) => value !== '')
     .map(([name, value]) => `  export ${name}=${value}`);
@@ -129,8 +122,9 @@ ${exports.join('\n')}
   npm exec -- skerry kv get greeting
   npm exec -- skerry kv scan --prefix city/IS/ --limit 5
   npm exec -- skerry shard list
-  npm exec -- skerry store list
-${crash}
+  npm exec -- ${moveBack}
+${formatCrash(cluster, shards)}  npm exec -- skerry cluster health
+
 The data is in ${cluster.dataDir}. Ctrl-C stops everything.
 `;
 }

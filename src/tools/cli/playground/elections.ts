@@ -1,0 +1,51 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { plural } from '../../../base/plural.js';
+import type { AdminClient } from '../../../client/index.js';
+import type { ServerProcess } from '../../local_cluster/server_process.js';
+import type { ShardView } from '../commands/shard_view.js';
+import { write } from '../output.js';
+import { electionWaitMsMax, leaderPollMs } from './limits.js';
+import { formatShards, readShards } from './shard_table.js';
+
+/**
+ * Prints which shards elect a leader whenever a store exits, until `admin` fails or `signal` is aborted. It
+ * polls the leaders all the time, because the balancer moves them too.
+ */
+export async function reportElections(
+  admin: AdminClient,
+  stores: readonly ServerProcess[],
+  shards: readonly ShardView[],
+  signal: AbortSignal,
+): Promise<never> {
+  const poll = (): Promise<ShardView[]> => sleep(leaderPollMs, admin, { signal }).then(readShards);
+  const watched = new Set(stores);
+  for (let before = shards; ;) {
+    let after = await poll();
+    for (const store of [...watched].filter(({ running }) => !running)) {
+      watched.delete(store);
+      const storeId = store.ready.storeId ?? 0;
+      await write(`\nStore ${storeId} has stopped.\n`);
+      const deadlineMs = performance.now() + electionWaitMsMax;
+      while (after.some((shard) => lacksLeader(shard, storeId)) && performance.now() < deadlineMs) after = await poll();
+      await write(formatElections(storeId, before, after));
+    }
+    before = after;
+  }
+}
+
+function lacksLeader({ leaderStoreId }: ShardView, stoppedId: number): boolean {
+  return leaderStoreId === 0 || leaderStoreId === stoppedId;
+}
+
+/** Compares the leaders from before a store stopped with the present ones. */
+function formatElections(stoppedId: number, before: readonly ShardView[], after: readonly ShardView[]): string {
+  const leaders = new Map(before.map(({ shardId, leaderStoreId }) => [shardId, leaderStoreId]));
+  const wasLed = ({ shardId }: ShardView): boolean => leaders.get(shardId) === stoppedId;
+  const describe = (shard: ShardView): string => {
+    if (lacksLeader(shard, stoppedId)) return 'has no leader: see skerry cluster health';
+    if (wasLed(shard)) return 'elected a new leader';
+    return leaders.get(shard.shardId) === shard.leaderStoreId ? 'kept its leader' : 'changed for another reason';
+  };
+  const summary = `It led ${after.filter(wasLed).length} of ${plural(after.length, 'shard')}:\n`;
+  return `${summary}${formatShards(after, { title: 'RESULT', value: describe })}`;
+}
