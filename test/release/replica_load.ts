@@ -45,6 +45,11 @@ export class ReplicaLoad {
     t.strictSame(this.#loops.failures, [], `writes, bounded reads and the standby are correct ${when}`);
   }
 
+  /** The restart of the standby's only store would end a snapshot that is open. */
+  whileIdle(restart: () => Promise<void>): Promise<void> {
+    return this.#loops.whileIdle(restart);
+  }
+
   stop(): Promise<void> {
     return this.#loops.stop();
   }
