@@ -7,6 +7,7 @@
 // --changed keeps only the files that the uncommitted changes can affect, and --list prints the files instead
 // of running them. JOBS=N runs a fixed number of processes at a time, ISOLATE=1 gives each file a process of
 // its own, and FAIL_ON_SKIP=1 counts a skipped test as a failure, unless its reason contains EXPECTED_SKIPS.
+// --share K/N keeps the K-th of N equal shares of the files.
 // Each file gets a random seed, which is printed with its failures. SKERRY_TEST_SEED=N sets it instead.
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
@@ -69,7 +70,14 @@ function readNumber(variable) {
 
 function readArguments() {
   const flag = { type: 'boolean' };
-  const options = { all: flag, long: flag, changed: flag, list: flag, part: { type: 'string' } };
+  const options = {
+    all: flag,
+    long: flag,
+    changed: flag,
+    list: flag,
+    part: { type: 'string' },
+    share: { type: 'string' },
+  };
   try {
     return parseArgs({ options, allowPositionals: true });
   } catch (error) {
@@ -97,6 +105,11 @@ if (wanted.length === 0) {
   );
 }
 if (flags.changed) wanted = selectAffected(wanted, listChangedFiles());
+if (flags.share !== undefined) {
+  const [k = 0, n = 0] = /^\d+\/\d+$/.test(flags.share) ? flags.share.split('/').map(Number) : [];
+  if (k < 1 || k > n) exitWithUsageError('--share must be K/N, with K from 1 to N');
+  wanted = wanted.toSorted().filter((_, at) => at % n === k - 1);
+}
 if (flags.list) {
   // The write is synchronous, so that a pipe receives the whole list before the exit.
   writeFileSync(1, wanted.map((path) => `${findTier(path)} ${sourceOf(path)}\n`).join(''));

@@ -76,8 +76,8 @@ export const nightlyParts = {
     ],
   },
   tools: {
-    subject: 'the benchmarks, the playground and the dashboard',
-    files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/'],
+    subject: 'the benchmarks, the playground, the dashboard and the release script',
+    files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/', 'tidy/ci_release.'],
   },
   commands: {
     subject: 'further tests of the command, backups and mirrors',
