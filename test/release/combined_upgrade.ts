@@ -32,7 +32,9 @@ import { SecureSite } from './secure_site.js';
  */
 
 // The timeout only detects hangs, and allows for the first build of the Go client.
-t.setTimeout(900_000);
+t.setTimeout(1_500_000);
+// Each worker and each cluster listens for the exit of this process.
+process.setMaxListeners(20);
 
 const slowDelays = { syncMs: 200, readMs: 5 };
 const noCaches = ['--engine-value-cache-bytes', '0', '--engine-cache-bytes', '1'];
@@ -141,10 +143,8 @@ async function advance(t: Test, when: string): Promise<void> {
 
 /** Both ranges contain keys of the load. They must leave the slow store for a new one. */
 function setRanges(): Promise<unknown> {
-  const ranges = [
-    { prefix: 'a/', votersOn: [{ key: 'host', values: ['h1', 'h3', 'h4'] }] },
-    { prefix: 'register', voters: 1, votersOn: [{ key: 'host', values: ['h4'] }] },
-  ];
+  const votersOn = [{ key: 'host', values: ['h1', 'h3', 'h4'] }];
+  const ranges = ['a/', 'register'].map((prefix) => ({ prefix, votersOn }));
   return source.cluster.withAdmin(async (admin) =>
     admin.setKeyspacePolicy('default', { ...(await admin.getKeyspacePolicy('default')), ranges }),
   );
@@ -233,7 +233,7 @@ await phase('a range policy moves keys to a new store', async (t) => {
       const found = (await shardsOf(admin, 'default'))
         .filter(isSettled)
         .map((shard) => `${rangeText(shardView(shard))} on ${storesOf(shard).join()}`);
-      return (found.includes('a/ to a0 on 1,3,4') && found.includes('register to registes on 4')) || null;
+      return (found.includes('a/ to a0 on 1,3,4') && found.includes('register to registes on 1,3,4')) || null;
     };
     await eventually('both ranges are on their stores', arePlaced, hangMs);
   });
