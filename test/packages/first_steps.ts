@@ -14,6 +14,13 @@ import { startTour } from './tour.js';
 const installedMiBMax = 140;
 const secondBinding = '@harperfast';
 
+/** Placement marks a store from which other programs take the CPU. Any other problem stays in the text. */
+function withoutSlowStores(text: string): string {
+  return text
+    .replace(/^(healthy\n)?PROBLEM +COMMAND\n(.*(was|marked as) slow.*\n)+/m, 'healthy\n')
+    .replace(/Status: unhealthy; [^;\n]*marked as slow[^;\n]*$/m, 'Status: healthy');
+}
+
 /** Removes what differs between two tours: the ids, and which shard is in which row. */
 function toShape(line: string): string {
   return line
@@ -33,10 +40,11 @@ async function checkTranscripts(
   const lines = blocks(page, 'console').join('').split('\n');
   const commands = lines.filter((line) => line.startsWith('$ ')).map((line) => line.slice(2));
   t.ok(commands.length > 1, `${page} has commands`);
-  const printed = stripVTControlCharacters(await runInTerminal(commands.join(' && ')));
+  // A command that fails prints its error, which the comparison shows.
+  const printed = stripVTControlCharacters(await runInTerminal(`${commands.join(' && ')}; true`));
   const expected = lines.filter((line) => !line.startsWith('$ ')).join('\n');
   t.equal(
-    printed.replaceAll('\r', '').replace(/[ \t]+/g, ' '),
+    withoutSlowStores(printed.replaceAll('\r', '')).replace(/[ \t]+/g, ' '),
     expected.replace(/[ \t]+/g, ' '),
     `the output in ${page}`,
   );
@@ -91,7 +99,7 @@ export async function checkFirstSteps(t: Test, projects: Projects, directory: st
 
     process.kill(Number(must(/kill -9 ([1-9]\d*)/.exec(text)?.[1], 'the pid of a store')), 'SIGKILL');
     const printed = await waitFor(/RESULT\n/);
-    const shapes = new Set(printed.split('\n').map(toShape));
+    const shapes = new Set(withoutSlowStores(printed).split('\n').map(toShape));
     const documented = blocks('README.md', 'text').join('');
     assertMatch(t, documented, /Status: healthy[^]*kept its leader[^]*elected a new leader/);
     const missing = documented.split('\n').filter((line) => !shapes.has(toShape(line)));

@@ -21,7 +21,7 @@ export interface Move {
   readonly toStoreId: number;
 }
 
-/** Makes the change that `plan` returns for the first possible shard that placement is not changing itself. */
+/** Makes the change that `plan` returns for the first shard that placement is not changing itself. */
 async function changeOneShard<Planned extends Change>(
   admin: AdminClient,
   plan: (shard: ShardView) => Planned | null,

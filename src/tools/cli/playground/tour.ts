@@ -34,9 +34,10 @@ async function runTour(cluster: LocalCluster, admin: AdminClient, aborted: Abort
     client.close();
   }
   const shards = await readShards(admin);
-  const { health } = clusterView(await admin.clusterStatus());
+  const { health, findings } = clusterView(await admin.clusterStatus());
   await say(`\nThe cluster now has ${plural(shards.length, 'shard')} on ${cluster.stores.length} stores:`);
-  await say(`${formatShards(shards)}  Status: ${describeHealth(health, true)}\n`);
+  const status = [describeHealth(health, true), ...findings.map(({ problem }) => problem)].join('; ');
+  await say(`${formatShards(shards)}  Status: ${status}\n`);
   await write(formatNextSteps(cluster, shards, move));
   try {
     await reportElections(admin, cluster.stores, shards, aborted);
