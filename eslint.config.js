@@ -68,6 +68,7 @@ const ownProcessFiles = [
   'src/tools/cli/*.ts',
   'src/tools/cli/commands/**',
   'src/tools/cli/import/**',
+  'src/tools/cli/playground/**',
   'src/server/run_server.ts',
   'src/tools/dashboard/**',
   'src/storage/rocksdb/**',
