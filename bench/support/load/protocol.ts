@@ -16,7 +16,7 @@ export const loadRequest = z.object({
   rate: z.number().optional(),
   /** If set, a generator with a Skerry client holds a lock with this TTL during the run. */
   lockTtlMs: z.number().optional(),
-  /** The number of the first caller, so that the atomic writes of several Node.js generators have distinct keys. */
+  /** The number of the first caller, so that atomic writes of several generators have distinct keys. */
   firstCaller: z.number().int().optional(),
   /** The time after which the Go generator repeats a "put or get" of etcd. */
   attemptMs: z.number().optional(),
