@@ -137,10 +137,14 @@ export class MergeDriver {
     }
     if (!sameEpoch(target.shard.epoch, into.epoch)) return;
     const isCancelled = source.cancelledSinceMs !== null;
-    if (!isCancelled && machine.shard.replicas.every(hasLastEntry)) {
+    const isReplicated = machine.shard.replicas.every(hasLastEntry);
+    if (!isCancelled && isReplicated && !replicas.merges.wouldHideOutcome(machine.shard, target.shard)) {
       this.#propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
     } else if (isCancelled || this.#ageMs(source) > mergeRollbackAfterMs) {
-      const reason = isCancelled ? 'placement cancelled it' : 'some replicas did not receive its last entry in time';
+      const obstacle = isReplicated
+        ? 'another merge of these shards is unfinished'
+        : 'some replicas did not receive its last entry in time';
+      const reason = isCancelled ? 'placement cancelled it' : obstacle;
       this.#options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'aborting a merge');
       this.#propose(source, targetGroup, { $case: 'forbidMerge', value: { epoch: into.epoch } });
     }

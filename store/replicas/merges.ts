@@ -4,7 +4,7 @@ import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Engine } from '../../src/storage/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/consensus/host/host.js';
-import { findMergeOutcome, hasMerged, mergedShards } from '../shard/merge_rules.js';
+import { commitMerge, findMergeOutcome, hasMerged, mergedShards } from '../shard/merge_rules.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { MergeHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -73,6 +73,22 @@ export class Merges implements MergeHost<ShardStateMachine> {
     const into = machine?.phase === 'normal' ? machine.shard.merge?.into : undefined;
     const target = into === undefined ? undefined : this.targetDescriptor(into.shardId);
     return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
+  }
+
+  /**
+   * Whether a merge would shorten a list of merged shards that another local source still needs. That source
+   * could then never prove that its own merge was aborted.
+   */
+  wouldHideOutcome(source: Shard, target: Shard): boolean {
+    const merge = commitMerge(target, { source });
+    if (typeof merge === 'string') return false;
+    return this.sources().some(({ shardId, shard }) => {
+      const into = shard.merge?.into;
+      const before = into && this.targetDescriptor(into.shardId);
+      if (into === undefined || (before !== source && before !== target)) return false;
+      const isForgotten = (descriptor: Shard): boolean => findMergeOutcome(shardId, into, descriptor) === 'forgotten';
+      return !isForgotten(before) && isForgotten(merge.shard);
+    });
   }
 
   /** Records that a replica's shard no longer exists. Returns false if that was known. */

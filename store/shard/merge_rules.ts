@@ -146,8 +146,9 @@ export function findMergeOutcome(
   if (merged.some(({ shardId }) => shardId === sourceId)) return 'merged';
   const { confVer, version } = getEpoch(target);
   const expectedEpoch = getEpoch({ ...target, epoch: into.epoch });
-  if (version < expectedEpoch.version || confVer < expectedEpoch.confVer || sameEpoch(target.epoch, into.epoch))
-    return 'open';
+  const isBehind = version < expectedEpoch.version || confVer < expectedEpoch.confVer;
+  // A shard that has absorbed the target counts its own membership changes.
+  if (target.shardId === into.shardId && (isBehind || sameEpoch(target.epoch, into.epoch))) return 'open';
   const [oldest] = merged;
   const mayHaveForgotten =
     merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;

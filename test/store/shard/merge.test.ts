@@ -72,6 +72,8 @@ t.test('the target’s descriptor shows whether a merge is open, committed, abor
   t.equal(findMergeOutcome(1, into, state(2, 1, [])), 'aborted', 'a split came first');
   t.equal(findMergeOutcome(1, into, state(1, 2, [])), 'aborted', 'a membership change came first');
   t.equal(findMergeOutcome(1, into, state(9, 1, [1])), 'merged', 'later changes of the target do not matter');
+  const absorber = { ...state(9, 0, [2]), shardId: 3 };
+  t.equal(findMergeOutcome(1, into, absorber), 'aborted', 'a shard with a lower confVer absorbed the target');
   const many = Array.from({ length: mergedShardsMax }, (_, at) => 100 + at);
   t.equal(
     findMergeOutcome(1, into, state(200, 1, many)),

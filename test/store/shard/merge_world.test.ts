@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { replicaKey } from '../../../src/storage/keys.js';
 import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
-import { mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
+import { mergedShardsMax, mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
@@ -266,5 +266,27 @@ t.test('a target replica whose local source was destroyed is quarantined, and th
     [1],
   );
   t.strictSame(await world.get(await world.leaderOf(1), 'x'), { value: '2' });
+  await world.close();
+});
+
+t.test('a merge does not make its target forget the outcome for another waiting source', async (t) => {
+  const world = await StoreWorld.start(1);
+  const merged = Array.from({ length: mergedShardsMax }, (_, at) => ({ shardId: 100 + at, version: 10 + at }));
+  const [c, m] = [Buffer.from('c'), Buffer.from('m')];
+  await world.create(
+    world.shard(3, [1], { endKey: c, epoch: { confVer: 1, version: 50 }, merge: { into: undefined, merged } }),
+    world.shard(1, [1], { startKey: c, endKey: m }),
+    world.shard(2, [1], { startKey: m }),
+  );
+  const merge = (shardId: number): void => {
+    const value = { shardId, epoch: descriptor(world, 1, shardId)?.epoch, targetShardId: 1 };
+    world.placement.command(1, { $case: 'mergeShard', value });
+  };
+  for (const shardId of [3, 2]) merge(shardId);
+  await world.clock.advance(3 * mergeRollbackAfterMs);
+  t.equal(world.store(1).store.replicas.merges.sources().length, 0, 'no source still waits');
+  merge(3);
+  await world.clock.advance(1_000);
+  t.strictSame([descriptor(world, 1, 1)?.startKey.length, isMerged(world, 1)], [0, true]);
   await world.close();
 });
