@@ -19,6 +19,7 @@ import { getEpoch } from '../shard/descriptor.js';
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LockConflict } from '../transactions/lock_table.js';
+import type { Watches } from '../watches/watches.js';
 import type { Caller, KvCall, KvCallContext } from './kv_call.js';
 import type { ShardRead } from './fetch_queue.js';
 import type { Freshness } from './freshness.js';
@@ -43,6 +44,7 @@ interface KvReadsParts {
   readonly context: KvCallContext;
   readonly batcher: ReadBatcher;
   readonly freshness: Freshness;
+  readonly watches: Pick<Watches, 'flushKey'>;
 }
 
 /** Serves reads that the pipeline has validated. The batcher obtains their read index and rows. */
@@ -52,13 +54,15 @@ export class KvReads {
   readonly #batcher: ReadBatcher;
   readonly #clock: KvReadsParts['clock'];
   readonly #freshness: Freshness;
+  readonly #watches: KvReadsParts['watches'];
   readonly #copies: ShardCopies;
   /** Distinguishes the engine's write stamps from those of other stores and of earlier processes. */
   readonly #stampSource: number;
   /** For each group with a clock-advancing write in flight, the reads that wait for the next such write. */
   readonly #clockWaits = new Map<Group, ShardRead[]>();
 
-  constructor({ runtime, clock, replicas, context, batcher, freshness }: KvReadsParts) {
+  constructor({ runtime, clock, replicas, context, batcher, freshness, watches }: KvReadsParts) {
+    this.#watches = watches;
     this.#clock = clock;
     this.#freshness = freshness;
     this.#replicas = replicas;
@@ -86,7 +90,8 @@ export class KvReads {
     if (values === null) return false;
     const first = values[0] ?? null;
     if (op.kind === OpKind.get) caller.respond(op, ResultKind.get, encodeValueResult(first));
-    else if (op.kind === OpKind.exists) caller.respond(op, ResultKind.exists, encodeExistsResult(first !== null));
+    else if (op.kind === OpKind.exists)
+      caller.respond(op, ResultKind.exists, this.#finishExists({ caller, machine }, engineKeys, first));
     else {
       const stamps = this.#stampMissingKeys(engineKeys, values, cacheOf(this.#replicas.engine).writeStamp);
       caller.respond(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
@@ -133,12 +138,22 @@ export class KvReads {
       if (!filter.isClockBehind) this.#context.meter.countRead(call.machine, engineKeys, values);
       if (filter.isClockBehind) retry();
       else if (kind === OpKind.get) call.complete(ResultKind.get, encodeValueResult(first));
-      else if (kind === OpKind.exists) call.complete(ResultKind.exists, encodeExistsResult(first !== null));
+      else if (kind === OpKind.exists) call.complete(ResultKind.exists, this.#finishExists(call, engineKeys, first));
       else {
         const stamps = this.#stampMissingKeys(engineKeys, values, readStamp);
         call.complete(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
       }
     });
+  }
+
+  /** Returns the result of an existence check, after the watch events that must precede it. */
+  #finishExists(
+    { caller, machine }: Pick<KvCall, 'caller' | 'machine'>,
+    [key]: readonly Buffer[],
+    row: Buffer | null,
+  ): Buffer {
+    if (row === null && key !== undefined) this.#watches.flushKey(caller, machine.shardId, key);
+    return encodeExistsResult(row !== null);
   }
 
   /** `read` is the engine's stamp from before the rows were read. */

@@ -111,7 +111,13 @@ export class KvService {
     this.#batcher = new ReadBatcher(replicas, options.meter.engineReads, options.fatal);
     this.watches = new Watches(replicas, access, this.admission, memory.watches);
     this.#freshness = new Freshness(() => runtime.nowMs(), options.uptimeMs);
-    this.#reads = new KvReads({ ...options, context: this, batcher: this.#batcher, freshness: this.#freshness });
+    this.#reads = new KvReads({
+      ...options,
+      context: this,
+      batcher: this.#batcher,
+      freshness: this.#freshness,
+      watches: this.watches,
+    });
     const revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
     const { deadlines, admission, limiters, reservations, watches } = this;
     const batcher = this.#batcher;

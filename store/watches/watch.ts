@@ -1,7 +1,13 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { keyAfter } from '../../src/model/encoded_key.js';
 import { type ScanOp, encodeWatchResult } from '../../src/net/wire/kv_codec.js';
-import { encodeExpiredWrite, encodeTombstone, isExpired, readRevision } from '../../src/net/wire/row_codec.js';
+import {
+  encodeExpiredWrite,
+  encodeTombstone,
+  isExpired,
+  isExpirySweep,
+  readRevision,
+} from '../../src/net/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
 import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -94,8 +100,13 @@ export class StoreWatch {
       // Move the key to the end, so that changes are delivered in revision order.
       this.#changes.delete(name);
     }
-    this.#changes.set(name, change);
-    this.bytes += changeSize(change);
+    // A client that watches a missing key ignores a sweep, so a sweep must not hide the write before it.
+    const hidesWrite = before !== undefined && isExpirySweep(change.row);
+    const latest = hidesWrite
+      ? { key: change.key, row: encodeExpiredWrite(readRevision(change.row)), encodedResult: null }
+      : change;
+    this.#changes.set(name, latest);
+    this.bytes += changeSize(latest);
     if (this.bytes > watchedBytesMax && this.#changes.size > 1) this.requireReread();
   }
 
@@ -164,6 +175,11 @@ export class ShardWatches implements ChangeListener {
     for (const index of [this.#byKey, ...this.#byPrefix.values()]) {
       for (const watches of index.values()) yield* watches;
     }
+  }
+
+  /** Returns the watches that cover only this engine key. */
+  findByKey(key: Buffer): Iterable<StoreWatch> {
+    return this.#byKey.get(key.toString('latin1')) ?? [];
   }
 
   add(watch: StoreWatch): void {

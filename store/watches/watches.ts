@@ -6,7 +6,7 @@ import type { TypedError } from '../../src/model/wire_errors.js';
 import { epochNotMatch, invalidArgument, serverIsBusy, shardNotFound } from '../../src/model/wire_errors.js';
 import { encodeErrorResult, encodeWatchResult, ResultKind, type ScanOp } from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess } from '../access/store_access.js';
-import type { KvCall } from '../kv/kv_call.js';
+import type { Caller, KvCall } from '../kv/kv_call.js';
 import { leaderError, unreadableError } from '../kv/wrong_replica.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs, watchesMax } from '../limits.js';
@@ -92,6 +92,19 @@ export class Watches {
     const parked = [...this.#parked];
     this.#parked.clear();
     for (const watch of parked) this.#send(watch);
+  }
+
+  /**
+   * Precedes a response that says that a key is missing. Each of the caller's watches of that key delivers
+   * its pending events or ends, because the caller takes their silence as proof that nothing was written.
+   */
+  flushKey(caller: Caller, shardId: number, engineKey: Buffer): void {
+    for (const watch of this.#shards.get(shardId)?.findByKey(engineKey) ?? []) {
+      if (watch.caller !== caller) continue;
+      this.#send(watch);
+      if (watch.hasPendingUpdates && caller.watches?.has(watch.id) === true)
+        this.#endWith(watch, encodeErrorResult(serverIsBusy('watches', busyRetryAfterMs)));
+    }
   }
 
   /** Closes the watches that a shard can no longer serve after its descriptor, leader or replica changed. */

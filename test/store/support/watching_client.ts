@@ -34,6 +34,7 @@ export class WatchingClient {
   /** The received events, by watch id. */
   readonly received = new Map<number, string[]>();
   readonly revisions: number[] = [];
+  lastRow: Buffer = Buffer.alloc(0);
   /** Set to false to apply backpressure. */
   writable = true;
   readonly stream: BatchStream;
@@ -64,6 +65,13 @@ export class WatchingClient {
     this.#send({ ...head, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
   }
 
+  /** Asks whether a key exists. The response is recorded as `exists` among the events of a watch. */
+  exists(watchId: number, key: string): void {
+    const id = 1_000 + watchId;
+    this.received.set(id, this.received.get(watchId) ?? []);
+    this.#send({ ...head, id, kind: OpKind.exists, body: Buffer.from(key) });
+  }
+
   /** Returns the events of a watch since the last call. */
   take(id: number): string[] {
     return this.received.get(id)?.splice(0) ?? [];
@@ -78,6 +86,7 @@ export class WatchingClient {
   #handleResult({ id, kind, body }: WireResult): void {
     const received = this.received.get(id);
     if (kind === ResultKind.error) received?.push(decodeErrorResult(body).detail?.$case ?? 'an error');
+    if (kind === ResultKind.exists) received?.push('exists');
     if (kind !== ResultKind.watch) return;
     const { changes, sinceRevision } = decodeWatchResult(body);
     if (sinceRevision > 0 || changes.length === 0) received?.push('read');
@@ -87,6 +96,7 @@ export class WatchingClient {
         cause === null ? `${key.toString()}=${decodeRow(row).value.toString()}` : `${key.toString()} ${cause}`,
       );
       this.revisions.push(readRevision(row));
+      this.lastRow = row;
     }
     const allowed = this.#allowLater.get(id) ?? 0;
     this.#allowLater.delete(id);

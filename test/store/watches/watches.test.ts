@@ -3,6 +3,7 @@ import { encodeKey } from '../../../src/model/encoded_key.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Mutation, ScanOp } from '../../../src/net/wire/kv_codec.js';
 import { watchedBytesMax } from '../../../store/limits.js';
+import { isExpirySweep } from '../../../src/net/wire/row_codec.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 import { only, WatchingClient } from '../support/watching_client.js';
@@ -241,4 +242,34 @@ t.test('a partitioned leader opens no watch once a new leader has accepted a wri
   client.watch(1, {});
   await world.clock.until(() => client.received.get(1)?.length === 1, 'a response');
   t.strictSame(client.take(1), ['notLeader']);
+});
+
+t.test('the response to an existence check does not overtake the events of its key', async (t) => {
+  const { world, client } = await setUp(t);
+  const { admission } = world.store(1).store.kv;
+  client.watch(1, only('parked'));
+  client.watch(2, only('no credit'), 0);
+  await world.clock.advance(50);
+  admission.hasCapacityFor = (load) => load !== client.stream.load;
+  await world.write(1, [set('parked', '1'), set('no credit', '1')]);
+  await world.write(1, [remove('parked'), remove('no credit')]);
+  // Memory that another account releases does not resume a parked watch.
+  admission.hasCapacityFor = () => true;
+  client.exists(1, 'parked');
+  client.exists(2, 'no credit');
+  await world.clock.advance(50);
+  t.strictSame(client.take(1), ['read', 'parked delete', 'exists']);
+  t.strictSame(client.take(2), ['read', 'serverIsBusy', 'exists']);
+});
+
+t.test('an expiry that replaces an undelivered write still shows that the key was written', async (t) => {
+  const { world, client } = await setUp(t);
+  client.watch(1, only('a'), 0);
+  await world.clock.advance(50);
+  await world.write(1, [{ kind: 'set', key: Buffer.from('a'), value: Buffer.from('1'), expireInMs: 100 }]);
+  await world.clock.advance(10_000);
+  client.allow(1, 1);
+  await world.clock.advance(1);
+  t.strictSame(client.take(1), ['read', 'a expire']);
+  t.notOk(isExpirySweep(client.lastRow));
 });

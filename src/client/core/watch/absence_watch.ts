@@ -1,4 +1,5 @@
 import { keyAfter } from '../../../model/encoded_key.js';
+import type { WatchResult } from '../../../net/wire/kv_codec.js';
 import { isExpirySweep } from '../../../net/wire/row_codec.js';
 import { type BatchContext, createInit, toBatchItem } from '../router/batch.js';
 import { existsOperation } from '../router/repeatable_operations.js';
@@ -69,6 +70,8 @@ export class AbsenceWatch implements RangeRead {
       });
       core.submit(operation, signal, lane);
     });
+    // #follow() pauses after each range deletion, so it may not have seen all events of the same frame.
+    for (let result = this.#feed.shift(); result !== null; result = this.#feed.shift()) this.#consume(result);
     return !this.hasChanged;
   }
 
@@ -77,12 +80,12 @@ export class AbsenceWatch implements RangeRead {
   }
 
   /** Neither a range deletion nor the removal of an entry that had already expired changes a missing key. */
+  #consume({ changes }: WatchResult): void {
+    if (changes.some(({ row }) => !isExpirySweep(row))) this.close();
+    else this.#feed.recordConsumed();
+  }
+
   async #follow(): Promise<void> {
-    while (!this.hasChanged) {
-      await this.#feed.follow(({ changes }) => {
-        if (changes.some(({ row }) => !isExpirySweep(row))) this.close();
-        else this.#feed.recordConsumed();
-      });
-    }
+    while (!this.hasChanged) await this.#feed.follow((result) => this.#consume(result));
   }
 }
