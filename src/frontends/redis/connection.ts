@@ -108,11 +108,12 @@ export class Connection extends RedisSession {
   #isEnded = false;
   /** True once the connection accepts no more requests. */
   #isOver = false;
-  /** True if the socket has closed before all received requests had started. */
+  /** True if the socket has closed before all received requests had taken effect. */
   #isAbandoned = false;
   #isClosed = false;
   #blocked: BlockedCommand | null = null;
   readonly #account: OutputAccount;
+  #idleWaiters: (() => void)[] = [];
 
   constructor(frontend: Frontend, id: number, socket: ClientSocket, identity: Identity) {
     super(frontend, id, identity);
@@ -128,6 +129,10 @@ export class Connection extends RedisSession {
 
   get isBlocked(): boolean {
     return this.#blocked !== null;
+  }
+
+  get hasHeldRequests(): boolean {
+    return this.#held.length > 0;
   }
 
   get unsentBytes(): number {
@@ -185,8 +190,9 @@ export class Connection extends RedisSession {
 
   /** Handles the close of the socket. Requests that only waited for their turn still run, as in Redis. */
   onClose(): void {
-    const hasUnstarted = this.#held.length > 0 || this.#pendingReplies.some(({ begin }) => begin !== null);
-    if (!hasUnstarted) {
+    const mayHaveEffect = ({ begin, reply, call }: PendingReply): boolean =>
+      begin !== null || (reply === undefined && this.frontend.commands[call?.name ?? '']?.access !== 'read');
+    if (!this.hasHeldRequests && !this.#pendingReplies.some(mayHaveEffect)) {
       this.#release();
       return;
     }
@@ -207,6 +213,21 @@ export class Connection extends RedisSession {
     this.unwatch();
     this.unsubscribe();
     this.#account.update();
+    this.#notifyIfIdle();
+  }
+
+  /** Resolves when all received requests have finished or were discarded. */
+  untilIdle(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#idleWaiters.push(resolve);
+      this.#notifyIfIdle();
+    });
+  }
+
+  #notifyIfIdle(): void {
+    if (this.#idleWaiters.length === 0 || this.hasHeldRequests || this.#pendingReplies.length > 0) return;
+    for (const resolve of this.#idleWaiters) resolve();
+    this.#idleWaiters = [];
   }
 
   finish(): void {
@@ -300,13 +321,19 @@ export class Connection extends RedisSession {
   }
 
   #reject(pending: PendingReply, error: unknown): void {
-    if (this.transaction !== null) {
+    let reply = toErrorReply(error);
+    if (this.transaction !== null && pending.call?.name === 'EXEC') {
+      // As in Redis, even a rejected EXEC ends the transaction.
+      this.transaction = null;
+      this.unwatch();
+      reply = new RedisError(`EXECABORT Transaction discarded because of: ${reply.message.replace(/^ERR /, '')}`);
+    } else if (this.transaction !== null) {
       this.transaction.isBroken = true;
       this.transaction.commands.length = 0;
     }
     if (pending.call !== null) this.frontend.statistics.addRejection(pending.call.name);
     pending.call = null;
-    this.#settle(pending, toErrorReply(error));
+    this.#settle(pending, reply);
   }
 
   #runOnKeys(name: string, args: Request, pending: PendingReply): void {
@@ -580,6 +607,7 @@ export class Connection extends RedisSession {
       if (sent > 0) this.handleHeld();
     } else if (this.#isAbandoned) this.#release();
     else this.#socket.end();
+    this.#notifyIfIdle();
   }
 }
 

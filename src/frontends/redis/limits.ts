@@ -54,6 +54,8 @@ export const awaitedKeysMax = 1_000;
 export const unreadRepliesMax: number = 256 * 1024 * 1024;
 /** The size of a client's unsent output. Above it requests are held and a subscriber is disconnected. */
 export const unreadBytesMax = 32 * 1024 * 1024;
+/** How long a client whose requests are held for that reason may read nothing. It is then disconnected. */
+export const unreadStallMsMax = 30_000;
 /** Less unsent output than this is not counted in the store's account of streams, because it is the norm. */
 export const countedOutputBytesMin = 16 * 1024;
 /** The data that one command retains from its reads, for its reply or to write it elsewhere. */
@@ -131,6 +133,8 @@ export const randomRepeatsMax = 1024 * 1024;
 export const waitersMax = 10_000;
 /** How long a closing server waits for requests in progress. */
 export const closeGraceMs = 5_000;
+/** The part of that time in which it still starts the requests of a pipeline. The rest lets them finish. */
+export const closeDrainMs: number = closeGraceMs / 2;
 /** The longest delay of a Node.js timer, about 24 days. */
 export const waitingMsMax: number = 2 ** 31 - 1;
 /** A script's Lua instructions, which take a few seconds, and its memory excluding the arguments. */

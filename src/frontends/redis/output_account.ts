@@ -1,20 +1,24 @@
 import type { SkerryError } from '../../client/errors.js';
 import type { StreamAccount } from '../shared/index.js';
 import type { RedisSession } from './frontend.js';
-import { countedOutputBytesMin } from './limits.js';
+import { countedOutputBytesMin, unreadBytesMax, unreadStallMsMax } from './limits.js';
 import { RedisError } from './protocol/reply.js';
+
+type OutputOwner = RedisSession & { readonly hasHeldRequests: boolean };
 
 /**
  * Keeps a connection among the store's open streams while it is subscribed, is blocked or has unsent output.
  */
 export class OutputAccount {
-  readonly #session: RedisSession;
+  readonly #session: OutputOwner;
   readonly #socket: object;
   readonly #disconnect: (reason: string) => void;
   #stream: StreamAccount | null = null;
   #countedBytes = 0;
+  /** True from an excess of output until it has been sent, because only that resumes the connection. */
+  #isBacklogged = false;
 
-  constructor(session: RedisSession, socket: object, disconnect: (reason: string) => void) {
+  constructor(session: OutputOwner, socket: object, disconnect: (reason: string) => void) {
     this.#session = session;
     this.#socket = socket;
     this.#disconnect = disconnect;
@@ -23,6 +27,7 @@ export class OutputAccount {
   update(): void {
     const session = this.#session;
     const bytes = session.unsentBytes < countedOutputBytesMin ? 0 : session.unsentBytes;
+    this.#isBacklogged = bytes > (this.#isBacklogged ? 0 : unreadBytesMax);
     if (session.isClosed || (bytes === 0 && !this.#isWaiting())) {
       this.#stream?.close();
       this.#stream = null;
@@ -32,8 +37,11 @@ export class OutputAccount {
     this.#stream ??= session.frontend.streams.open({
       source: () => (this.#isWaiting() ? session.frontend.client : null),
       blockedAt: () => (session.unsentBytes === 0 ? null : countSentBytes(this.#socket, session.unsentBytes)),
-      check: () => {
-        if (!session.isSubscribed || session.maySubscribe()) this.update();
+      check: (stalledMs) => {
+        // Such a client is probably blocked in a write, so neither side would ever continue.
+        if (this.#isBacklogged && session.hasHeldRequests && stalledMs >= unreadStallMsMax)
+          this.#disconnect('a client that sends commands without reading their replies; it must use shorter pipelines');
+        else if (!session.isSubscribed || session.maySubscribe()) this.update();
         else this.#disconnect('a subscriber that is no longer permitted to subscribe');
       },
       end: (cause, error) => this.#end(cause, error),

@@ -20,7 +20,7 @@ import { Cursors } from './cursors.js';
 import type { Frontend, RedisMemory } from './frontend.js';
 import { GarbageCollector } from './garbage.js';
 import { IndexBuilds } from './index_builds.js';
-import { clientIdsPerStore, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
+import { clientIdsPerStore, closeDrainMs, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
 import { KeyCensus } from './monitoring/key_census.js';
 import { SlowLog } from './monitoring/slow_log.js';
 import { Statistics } from './monitoring/statistics.js';
@@ -74,6 +74,8 @@ export class RedisServer {
   /** Functions that stop the components that open() has started. */
   readonly #stopFunctions: (() => void)[] = [];
   readonly #connections = new Map<Connection, Socket>();
+  /** The connections whose sockets have closed, until their last requests have finished. */
+  readonly #abandoned = new Set<Connection>();
   #waiters: BlockedClients | null = null;
   readonly #threads: ScriptThreads;
   #nextId = 1;
@@ -113,14 +115,17 @@ export class RedisServer {
     const { runtime } = this.#options;
     const closed = this.#server.stopAccepting();
     this.#waiters?.close();
-    const sent = [...this.#connections].map(([connection, socket]) => {
+    const sent = [...this.#connections].map(async ([connection, socket]) => {
+      // The client may have left without waiting for replies, which a paused socket does not show.
+      if (connection.hasHeldRequests) await within(runtime, closeDrainMs, connection.untilIdle());
       connection.finish();
-      return finished(socket, { readable: false });
+      await Promise.allSettled([finished(socket, { readable: false }), connection.untilIdle()]);
     });
+    const abandoned = [...this.#abandoned].map((connection) => connection.untilIdle());
     await within(
       runtime,
       closeGraceMs,
-      Promise.allSettled(sent).then(() => this.#waiters?.settled()),
+      Promise.all([...sent, ...abandoned]).then(() => this.#waiters?.settled()),
     );
     await within(runtime, lingerMs, closed);
     for (const end of this.#stopFunctions) end();
@@ -174,6 +179,8 @@ export class RedisServer {
       const unread = socket.removeAllListeners('data').pause().read() as Buffer | null;
       if (unread !== null) connection.receive(unread);
       connection.onClose();
+      this.#abandoned.add(connection);
+      void connection.untilIdle().then(() => this.#abandoned.delete(connection));
     });
   }
 

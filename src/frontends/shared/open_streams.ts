@@ -13,8 +13,11 @@ export interface StreamOwner {
    * number changes when the caller advances.
    */
   blockedAt(): number | null;
-  /** Called at every check. It ends the stream if its caller has lost a grant. */
-  check(): void;
+  /**
+   * Called at every check, with the time for which the caller has not advanced. It ends the stream if its
+   * caller has lost a grant.
+   */
+  check(stalledMs: number): void;
   /** Ends the stream with a retryable error. For `memory`, it must also discard the unsent output. */
   end(cause: 'cutOff' | 'memory', error: SkerryError): void;
 }
@@ -139,10 +142,10 @@ export class OpenStreams {
     const reaches = new Map<object, boolean>();
     for (const stream of this.#streams) {
       const { owner } = stream;
-      owner.check();
       const blockedAt = owner.blockedAt();
       stream.stalledChecks = blockedAt !== null && blockedAt === stream.blockedAt ? stream.stalledChecks + 1 : 0;
       stream.blockedAt = blockedAt;
+      owner.check(stream.stalledChecks * limits.streamCheckMs);
       const source = owner.source();
       if (source !== null && !reaches.has(source)) reaches.set(source, source.reachesShards(this.#isReachable));
       stream.cutOffChecks = source === null || reaches.get(source) === true ? 0 : stream.cutOffChecks + 1;

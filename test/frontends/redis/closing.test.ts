@@ -4,7 +4,9 @@ import { unrestricted } from '../../../src/access/authenticator.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertRejects } from '../../support/assertions.js';
-import { serveRedis } from './support.js';
+import { followServerSockets } from '../../support/server_sockets.js';
+import { redisFor, serveRedis } from './support.js';
+import { WireClient } from './wire_client.js';
 
 t.test('a closing store finishes requests in progress and disconnects blocked clients', async (t) => {
   const cluster = await startCluster();
@@ -31,4 +33,28 @@ t.test('a closing store finishes requests in progress and disconnects blocked cl
   t.equal(await counting.incr('count'), 1);
   await waited;
   await closed;
+});
+
+t.test('a closing store runs the rest of a pipeline whose client has left', async (t) => {
+  const { cluster, connect } = await redisFor(t);
+  const cases = [
+    { key: 'ended', count: 5, commands: 'MULTI\r\nINCR ended\r\nEXEC\r\n' },
+    { key: 'reset', count: 5, commands: 'MULTI\r\nINCR reset\r\nEXEC\r\n' },
+    { key: 'queued', count: 300, commands: 'INCR queued\r\n' },
+  ];
+  for (const { key, count, commands } of cases) {
+    const server = await serveRedis(cluster, 1);
+    const accepted = followServerSockets(t, server.port);
+    const client = new WireClient(server.port);
+    await client.call('PING');
+    const [socket] = accepted;
+    const closed = new Promise<void>((resolve) => {
+      if (key !== 'ended') socket?.once('data', () => socket.destroy());
+      socket?.once(key === 'ended' ? 'data' : 'close', () => resolve(server.close()));
+    });
+    client.write(commands.repeat(count));
+    client.end();
+    await closed;
+    t.equal(await connect().get(key), String(count), key);
+  }
 });

@@ -18,11 +18,13 @@ import {
   transactionBytesMax,
   timeSliceMs,
   pendingRequestBytesMax,
+  unreadBytesMax,
   unreadRepliesMax,
   watchedKeysMax,
 } from '../../../src/frontends/redis/limits.js';
 import { Statistics } from '../../../src/frontends/redis/monitoring/statistics.js';
 import type { Task } from '../../../src/frontends/redis/slot_queues.js';
+import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
@@ -40,6 +42,7 @@ function heldConnection(
   wire: Partial<ClientSocket>,
   admit: Frontend['admit'] = () => unrestricted,
   memory: Frontend['memory'] = { incoming: new MemoryAccount(), commands: new MemoryAccount() },
+  parts: Partial<Frontend> = {},
 ): { readonly connection: Connection; readonly tasks: Task[] } {
   const tasks: Task[] = [];
   const frontend = {
@@ -55,6 +58,7 @@ function heldConnection(
     statistics: new Statistics(),
     settings: { slowMsMin: Infinity },
     queues: { submit: (task: Task) => tasks.push(task) },
+    ...parts,
   } as unknown as Frontend;
   const nothing = (): void => undefined;
   const quiet = {
@@ -105,6 +109,29 @@ t.test('disconnects a client with too many bytes of unread replies', async (t) =
   for (; !seen.isCutOff && answered < others.length; answered++) others[answered]?.settle(value);
   t.equal(answered, unreadRepliesMax / value.length + 1);
   tasks[0]?.settle(value);
+});
+
+t.test('disconnects a client that waits to send its pipeline while the store waits for it to read', async (t) => {
+  const clock = new VirtualClock();
+  const streams = new OpenStreams(new VirtualRuntime(clock, 1), () => true);
+  const warnings: unknown[] = [];
+  const logger = { ...silentLogger, warn: (_fields: unknown, text?: string) => void warnings.push(text) };
+  let unsentBytes = unreadBytesMax + 100;
+  const wire = {
+    get writableLength(): number {
+      return unsentBytes;
+    },
+  };
+  const { connection } = heldConnection(wire, undefined, undefined, { streams, logger });
+  connection.receive(Buffer.from('GET'));
+  await clock.advance(60_000);
+  t.notOk(connection.isClosed, 'a client that can still send may pause');
+  connection.receive(Buffer.from(' k\r\n'));
+  for (unsentBytes--; unsentBytes > unreadBytesMax - 100; unsentBytes -= 40) await clock.advance(20_000);
+  t.notOk(connection.isClosed, 'a slow reader is spared');
+  await clock.advance(60_000);
+  t.ok(connection.isClosed);
+  t.match(warnings.join(), /shorter pipelines/);
 });
 
 const setRequest = (valueBytes: number): Buffer =>

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { keyRow } from '../../../src/frontends/redis/data/rows.js';
+import { watchedKeysMax } from '../../../src/frontends/redis/limits.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 import { until } from '../../placement/support/running_members.js';
 import { redisFor } from './support.js';
@@ -64,6 +65,25 @@ t.test('WATCH of a missing key', async (t) => {
       );
       t.equal(value, 'aborted');
     }
+  });
+
+  await t.test('discards the transaction after a rejected WATCH or EXEC', async (t) => {
+    const client = new WireClient(ports[0] ?? 0);
+    t.teardown(() => client.close());
+    const increment = async (...exec: string[]): Promise<string> => {
+      await client.call('MULTI');
+      await client.call('INCR', 'guarded');
+      return client.call('EXEC', ...exec);
+    };
+    const tooMany = Array.from({ length: watchedKeysMax + 1 }, (_, at) => `k${at}`);
+    t.match(await client.call('WATCH', ...tooMany), /^-ERR/);
+    t.match(await increment(), /^-EXECABORT .* WATCH failed/);
+    t.equal(await increment(), '*1 :1');
+    await client.call('WATCH', ...tooMany);
+    await client.call('UNWATCH');
+    t.equal(await increment(), '*1 :2');
+    t.match(await increment('x'), /^-EXECABORT Transaction discarded because of: wrong number of arguments/);
+    t.equal(await client.call('GET', 'guarded'), '$1 2');
   });
 
   await t.test('leaves no watch at the store', async (t) => {

@@ -44,6 +44,9 @@ export const transactionCommands: SessionCommands = {
 };
 
 async function watch(session: RedisSession, keys: Request): Promise<Reply> {
+  // A client that pipelines its transaction sees an error of this command only after EXEC.
+  const { hasFailedWatch } = session;
+  session.hasFailedWatch = true;
   session.authorize('watch', { access: 'read' }, keys);
   const { database } = session;
   const watchName = (key: Buffer): string => `${database} ${key.toString('latin1')}`;
@@ -60,8 +63,10 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
     return ok;
   };
   const reply = await session.onKeys(keys, run, { hasRetryHold: session.hasRetryHold });
-  if (reply === ok) await watchMissingKeys(session);
-  return reply;
+  if (reply !== ok) return reply;
+  await watchMissingKeys(session);
+  session.hasFailedWatch = hasFailedWatch;
+  return ok;
 }
 
 async function watchMissingKeys(session: RedisSession): Promise<void> {
@@ -76,7 +81,6 @@ async function watchMissingKeys(session: RedisSession): Promise<void> {
   await Promise.all(opening);
 }
 
-/** A missing key whose watch could not be opened counts as changed. */
 async function hasChanged(keys: Keys, { database, key, revision, absence }: WatchedKey): Promise<boolean> {
   if ((await keys.inDatabase(database).revision(key)) !== revision) return true;
   return revision === 0 && absence?.hasChanged !== false;
@@ -89,8 +93,10 @@ async function execute(session: RedisSession): Promise<Reply> {
   session.transaction = null;
   session.watched.clear();
   try {
+    if (session.hasFailedWatch) throw new RedisError('EXECABORT Transaction discarded because its WATCH failed.');
     return await commit(session, transaction, watched);
   } finally {
+    session.hasFailedWatch = false;
     for (const { absence } of watched) absence?.close();
   }
 }
