@@ -24,6 +24,7 @@ import {
   type ListSlowRequestsRequest,
   type ListSlowRequestsResponse,
   type Operator,
+  OperatorState,
   type RepairTimeResponse,
   type ReplicaOverride,
   type Schedule,
@@ -54,7 +55,7 @@ import {
   type PlacementConnection,
 } from './core/connections/cluster_options.js';
 import type { CallLimits, TypedReply } from './core/connections/placement_members.js';
-import { decodeRanges, encodeRanges, type KeyspacePolicy } from './keyspace_policy.js';
+import { checkPolicyNames, decodeRanges, encodeRanges, type KeyspacePolicy } from './keyspace_policy.js';
 import { rangePolicyName } from '../model/range_policy.js';
 
 export interface AdminOptions extends ClusterOptions {
@@ -186,13 +187,18 @@ export class AdminClient {
   ): Promise<Operator> {
     checkIsObject(request, `{ ${ids.join(', ')} }`);
     for (const id of ids) validateWholeNumber(Number(request[id]), id, 0, Number.MAX_SAFE_INTEGER);
-    return must((await this.#change(method, request, request.wait)).operator, 'an operator in the reply');
+    const operator = must((await this.#change(method, request, request.wait)).operator, 'an operator in the reply');
+    const isUnfinished = operator.state === OperatorState.CREATED || operator.state === OperatorState.RUNNING;
+    if (!request.wait || !isUnfinished) return operator;
+    // Placement limits the time of a call, and then returns the operator as it is.
+    const message = `the wait has ended, but operator ${operator.operatorId} continues: see skerry operator list`;
+    throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'OPERATOR_UNFINISHED' } });
   }
 
   /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
   async createKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<Keyspace> {
     const request = toCreateRequest(name, options);
-    await this.#checkPolicyVersion(options.policy, options.overrides);
+    await this.#checkPolicy(options.policy, options.overrides);
     const { splitKeys } = request;
     const isRange = request.partitioning === Partitioning.RANGE;
     const { deadlineMs } = this.#limits(false, request.wait);
@@ -215,7 +221,7 @@ export class AdminClient {
    * @throws SkerryError the same errors as createKeyspace()
    */
   async planKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<string[]> {
-    await this.#checkPolicyVersion(options.policy, options.overrides);
+    await this.#checkPolicy(options.policy, options.overrides);
     return (await this.#read(AdminService.createKeyspace, { ...toCreateRequest(name, options), plan: true })).changes;
   }
 
@@ -432,12 +438,13 @@ export class AdminClient {
    */
   async setKeyspacePolicy(keyspace: string, policy: KeyspacePolicy, plan = false): Promise<string[]> {
     const ranges = encodeRanges((policy as KeyspacePolicy | undefined)?.ranges);
-    await this.#checkPolicyVersion(policy);
+    await this.#checkPolicy(policy);
     return (await this.#change(AdminService.setKeyspacePolicy, { keyspace, policy, plan, ranges })).changes;
   }
 
-  /** An earlier placement service would accept the policy without the rules that it does not know. */
-  async #checkPolicyVersion(policy: KeyspacePolicy | undefined, overrides: readonly unknown[] = []): Promise<void> {
+  /** The encoder drops unknown fields, and an earlier placement service ignores the rules that it lacks. */
+  async #checkPolicy(policy: KeyspacePolicy | undefined, overrides: readonly unknown[] = []): Promise<void> {
+    if (policy !== undefined) checkPolicyNames(policy);
     if ((policy?.ranges?.length ?? 0) > 0) await this.#requireVersion(rangePolicyVersion, rangePolicyName);
     else if (overrides.length > 0) await this.#requireVersion(rangePolicyVersion, 'a keyspace with overrides');
     else if (policy !== undefined && hasRefinedRules(policy))

@@ -24,10 +24,17 @@ export interface PolicyRange extends RangeRules {
   readonly end?: KeyLike | readonly KeyPart[] | undefined;
 }
 
-const rangeNames: ReadonlySet<string> = new Set([
-  ...['prefix', 'start', 'end', 'voters', 'votersOn', 'spread', 'spreadOver', 'spreadWithin'],
+const ruleNames = [
+  ...['voters', 'votersOn', 'spread', 'spreadOver', 'spreadWithin'],
   ...['leaderOn', 'leaderFallbacks', 'neverLead', 'learners'],
-]);
+];
+const rangeNames: ReadonlySet<string> = new Set(['prefix', 'start', 'end', ...ruleNames]);
+const policyNames: ReadonlySet<string> = new Set([...ruleNames, 'ranges']);
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function checkPolicyNames(policy: KeyspacePolicy): void {
+  checkOptionNames(policy, policyNames);
+}
 
 /** @throws SkerryError INVALID_ARGUMENT */
 export function encodeRanges(ranges: readonly PolicyRange[] | undefined): RangePolicies | undefined {
