@@ -70,6 +70,11 @@ export class GenerationCheck {
     return (this.#isStarting || this.#options.view() !== null) && !this.#doMostConfirm();
   }
 
+  /** True while this member runs on an accepted copy that most stores have not confirmed yet. */
+  get isRestoreUnconfirmed(): boolean {
+    return this.#isStarting && this.#options.ancestry.ownRestore.isNew;
+  }
+
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
     if ((await Promise.all(this.#askStores(this.#options.ancestry.ownRestore.isNew))).includes(true)) return false;
@@ -107,7 +112,7 @@ export class GenerationCheck {
     const { superseded, fatal } = this.#options;
     try {
       // One store's report is proof, so it does not wait for the stores that cannot be reached.
-      await Promise.all(this.#askStores().map(async (reply) => (await reply) && superseded()));
+      await Promise.all(this.#askStores(this.isRestoreUnconfirmed).map(async (reply) => (await reply) && superseded()));
       this.#isStarting &&= !this.#doMostConfirm();
     } catch (error) {
       fatal(toError(error));
@@ -137,7 +142,7 @@ export class GenerationCheck {
    * Asks the stores that do not report, in rotation. A result is true if its store has a later generation.
    * `isRestore` says that this member is starting from an accepted copy.
    */
-  #askStores(isRestore = false): Promise<boolean>[] {
+  #askStores(isRestore: boolean): Promise<boolean>[] {
     const { runtime, paced, dialStore, state, memberId, ancestry } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
     const from = this.#cursor < silent.length ? this.#cursor : 0;

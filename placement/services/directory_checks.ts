@@ -12,9 +12,10 @@ import type { ClusterState } from '../state/cluster_state.js';
 
 interface Member {
   readonly state: Pick<ClusterState, 'stores' | 'shards'>;
+  readonly generationCheck?: { readonly isRestoreUnconfirmed: boolean };
   readonly options: {
     readonly memberId: number;
-    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present'>;
+    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present' | 'refuseDespiteRestore'>;
   };
 }
 
@@ -102,11 +103,18 @@ function admitStore(
 }
 
 /** The store keeps serving and tries another member. This one exits if its directory is the copy. */
-function checkOwnDirectory({ options }: Member, { storeId, witnessedMembers }: Caller): Refusal | null {
+function checkOwnDirectory(
+  { options, generationCheck }: Member,
+  { storeId, lineage, witnessedMembers }: Caller,
+): Refusal | null {
   const { memberId, ancestry } = options;
   const witnessed = witnessedMembers?.byMemberId[memberId];
   // A request must not stop this member unless its sender has really seen the log.
-  if (witnessed?.logId !== ancestry.present().logId || ancestry.check(witnessed, `store ${storeId}`)) return null;
+  if (witnessed?.logId !== ancestry.present().logId) return null;
+  // The member may have started before this store, whose newer keyspaces and users it would overwrite.
+  if (generationCheck?.isRestoreUnconfirmed === true && lineage?.restoredAtMs === 0)
+    ancestry.refuseDespiteRestore(witnessed, `store ${storeId} was not restored, and has seen a later state`);
+  if (ancestry.check(witnessed, `store ${storeId}`)) return null;
   const message = `placement member ${memberId} has run with another copy of its data directory`;
   return { error: { ...placementUnavailable(''), message } };
 }

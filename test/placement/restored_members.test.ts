@@ -106,6 +106,25 @@ for (const isStoreRestored of [false, true]) {
     await clock.advance(witnessedMs);
     t.equal(refused.size, isStoreRestored ? 0 : 1);
   });
+
+  t.test(`a member that has accept_restore and starts before the stores ${outcome}`, async (t) => {
+    const { clock, cluster, member, refused, copy, restore } = await start(t, 1);
+    const old = copy(cluster.placements);
+    await clock.advance(witnessedMs);
+    for (const store of cluster.stores) store.powerCut();
+    restore(old);
+    member(0).acceptRestore = 'monday';
+    member(0).boot();
+    await clock.resolve(member(0).booted());
+    await clock.resolve(must(member(0).member, 'a member').generationCheck.start());
+    await clock.until(() => cluster.placementLeader() !== null, 'the copy leads');
+    for (const store of cluster.stores) {
+      if (isStoreRestored) store.acceptRestore = 'monday';
+      store.boot();
+    }
+    await clock.advance(witnessedMs);
+    t.equal(refused.size, isStoreRestored ? 0 : 1);
+  });
 }
 
 t.test('a client that outlives a restore which no server notices shares its session with no other', async (t) => {
