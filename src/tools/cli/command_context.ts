@@ -24,6 +24,8 @@ export interface CommonOptions {
   readonly database?: string;
   /** The connection to `database`, which replaces `placement` (database_option.ts). */
   readonly embedded?: EmbeddedHandle['connection'];
+  /** Set instead of `embedded` if `database` is missing. The command calls it after its own checks. */
+  readonly createDatabase?: () => Promise<void>;
   readonly tls?: boolean;
   readonly tlsCa?: string | undefined;
   readonly tlsCert?: string | undefined;

@@ -27,7 +27,12 @@ export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle
     throw new CommandError(exitCodes.notFound, `${resolve(database)} is not an embedded database: check --database`);
   }
   const { attach } = await import('../../embedded/attachment.js');
-  const handle = await attach(database, openTimeoutMsDefault);
-  root.setOptionValue('embedded', handle.connection);
-  return handle;
+  let handle: EmbeddedHandle | undefined;
+  const open = async (): Promise<void> => {
+    handle = await attach(database, openTimeoutMsDefault);
+    root.setOptionValue('embedded', handle.connection);
+  };
+  if (isDatabase(database)) await open();
+  else root.setOptionValue('createDatabase', open);
+  return { explain: (error) => handle?.explain(error) ?? error, release: async () => handle?.release() };
 }

@@ -18,7 +18,7 @@ import { listPlannedChunks } from '../../backup/restore_entries.js';
 import type { RestorePlan } from '../../backup/restore_plan.js';
 import { restoreAccess, restoreMetadata } from '../../backup/saved_settings.js';
 import { isTupleText } from '../../../model/text_form/keys.js';
-import { wholeNumber, withCluster } from '../command_context.js';
+import { commonOptions, wholeNumber, withCluster } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parsePrefixArgument } from '../key_arguments.js';
 import { message, ProgressBar } from '../output.js';
@@ -94,10 +94,7 @@ async function restoreKeyspaces(
   cluster: BackupCluster,
   target: BackupTarget,
   restores: readonly KeyspaceRestore[],
-  flags: RestoreFlags,
 ): Promise<void> {
-  if (flags.verify)
-    await withProgress('bytes checked', restores, ({ plan, options }) => checkFiles(target, plan, options));
   let entries = 0;
   await withProgress('bytes restored', restores, async ({ plan, options }) => {
     const restored = await restoreKeyspace(cluster, target, plan, options);
@@ -165,9 +162,20 @@ export function restoreCommand(): Command {
       const { replicas, limits, policies = false } = flags;
       const common = { prefix, replicas, limits, policies, log: message, progress: (): void => undefined };
       const all = plans.map((plan) => ({ plan, options: { ...common, name: flags.as ?? plan.keyspace.name } }));
+      const verify = async (restores: readonly KeyspaceRestore[]): Promise<void> => {
+        if (!flags.verify || restores.length === 0) return;
+        await withProgress('bytes checked', restores, ({ plan, options }) => checkFiles(target, plan, options));
+      };
+      const { createDatabase } = commonOptions(command);
+      if (createDatabase !== undefined) {
+        // An application would take the empty database of a failed restore for its data.
+        await verify(all);
+        await createDatabase();
+      }
       await withCluster(command, async (cluster) => {
         const restores = await checkRestores(cluster, all, flags);
-        if (restores.length > 0) await restoreKeyspaces(cluster, target, restores, flags);
+        if (createDatabase === undefined) await verify(restores);
+        if (restores.length > 0) await restoreKeyspaces(cluster, target, restores);
         if (metadataEntries !== null) await restoreMetadataTable(cluster, metadataEntries);
         if (flags.access === true && access !== undefined) await restoreUsers(cluster, access);
         await removeMarkers(
