@@ -58,6 +58,25 @@ t.test('a user does what its roles grant, and a request that is only partly allo
   admin.close();
 });
 
+t.test('a range deletion beyond the grants reports what it did while its first shard was silent', async (t) => {
+  const guarded = await GuardedWorld.start();
+  const { world, admin } = guarded;
+  const { token } = await guarded.user('ada', [READ], [WRITE, 'g']);
+  const [client, root] = [await world.connect({ token }), await world.connect({ token: guarded.adminToken })];
+  for (const key of ['a1', 'g1']) await world.resolve(root.set(key, 'x'));
+  const [firstId = 0] = world.shardIds();
+  const { kv } = must(world.leaderOf(firstId).store, 'a running store');
+  const execute = kv.execute.bind(kv);
+  const runtime = world.newProcess();
+  kv.execute = (op, caller) => {
+    if (op.shardId === firstId && op.kind === OpKind.write) runtime.after(800, () => execute(op, caller));
+    else execute(op, caller);
+  };
+  t.equal(await guarded.outcome(() => client.deleteRange({ start: 'a', end: 'h' })), 'UNDETERMINED');
+  t.strictSame(await world.resolve(root.batchGet(['a1', 'g1'])), [Buffer.from('x'), null]);
+  for (const one of [client, root, admin]) one.close();
+});
+
 t.test('a permission error names the keyspace, whichever server returns it', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
