@@ -266,3 +266,22 @@ t.test('the command reads, exports, backs up and restores, with and without a ru
   const both = await runSkerry(['--database', directory, '--placement', '127.0.0.1:1', 'kv', 'get', 'key']);
   t.match(both.stderr, /either --placement or --database/);
 });
+
+t.test('a restore creates a missing database only after it has checked the backup', async (t) => {
+  const [source, backup, restored] = [newPath(t), newPath(t), newPath(t)];
+  const assertFails = async (what: string): Promise<void> => {
+    const directory = newPath(t);
+    const { code, stderr } = await runSkerry(['--database', directory, 'backup', 'restore', '--from', backup]);
+    t.strictSame([code === 0, existsSync(directory)], [false, false], `${what}: ${stderr}`);
+  };
+  await assertFails('no backup');
+  await using kv = await open(source);
+  await kv.set('key', 'value');
+  await skerry('--database', source, 'backup', 'create', '--to', backup);
+  await skerry('--database', restored, 'backup', 'restore', '--from', backup);
+  t.match(await skerry('--database', restored, 'kv', 'get', 'key'), /value/);
+  for (const name of readdirSync(backup, { recursive: true, encoding: 'utf8' })) {
+    if (!name.endsWith('.json') && statSync(join(backup, name)).isFile()) rmSync(join(backup, name));
+  }
+  await assertFails('a backup without its chunks');
+});
