@@ -31,9 +31,15 @@ const ruleNames = [
 const rangeNames: ReadonlySet<string> = new Set(['prefix', 'start', 'end', ...ruleNames]);
 const policyNames: ReadonlySet<string> = new Set([...ruleNames, 'ranges']);
 
-/** @throws SkerryError INVALID_ARGUMENT */
+/**
+ * Rejects `range` for `ranges`, which would silently keep the old ranges. Other unknown fields are ignored,
+ * because released programs may pass them.
+ *
+ * @throws SkerryError INVALID_ARGUMENT
+ */
 export function checkPolicyNames(policy: KeyspacePolicy): void {
-  checkOptionNames(policy, policyNames);
+  const similar = Object.entries({ ...policy }).filter(([name]) => /^ranges?$/i.test(name));
+  checkOptionNames(Object.fromEntries(similar), policyNames);
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */

@@ -152,4 +152,6 @@ t.test('a policy with a mistyped field is rejected', async (t) => {
   const unknown = { code: 'INVALID_ARGUMENT', message: /unknown option range;/ };
   await assertRejects(t, admin.setKeyspacePolicy('default', policy), unknown);
   await assertRejects(t, admin.createKeyspace('other', { policy }), unknown);
+  const annotated = { ...parsePolicy('voters: 1'), owner: 'billing' };
+  await t.resolves(admin.setKeyspacePolicy('default', annotated), 'other fields are ignored, as in every release');
 });
