@@ -128,14 +128,14 @@ export const clientStreamsMax = 10_000;
 export const streamOpsMax = 8_192;
 /** Bytes in flight per batch stream. It has space for several of the largest commands. */
 export const streamBytesMax = 2 * frameBytesMax;
-/** Bytes charged for a result in addition to its body, because even an empty result uses memory. */
+/** Bytes charged for a result or a watched change besides its content. Even an empty one uses memory. */
 export const resultOverheadBytes = 128;
 /** Response bytes queued for a slow reader. Above this, the store stops reading from its stream. */
 export const streamReplyBytesMax: number = 4 * scanBytesMax;
 /** A write response with more results or keys than this waits until its client has capacity for it. */
 export const immediateResultsMax = 64;
 /** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
-export const fetchBytesMax: number = 16 * 1024 * 1024;
+export const fetchBytesMax: number = 2 * valueBytesMax;
 /** The same limit for existence checks. */
 export const existsBytesMax: number = 1024 * 1024;
 /** Concurrent fetches, enough to keep the engine busy. */
@@ -166,8 +166,6 @@ export const busyRetryAfterMs: number = writeDelayTargetMs / 10;
 export const watchesMax = 100_000;
 /** Bytes of pending changes per watch. Above this, they are dropped and the client rereads the range. */
 export const watchedBytesMax: number = 16 * 1024 * 1024;
-/** Bytes charged for a pending change in addition to its key and row. */
-export const watchChangeBytes = 128;
 /** Bytes of one result of a watch. A single change may exceed it. */
 export const watchResultBytesMax = 256 * 1024;
 
@@ -203,8 +201,6 @@ export const snapshotLoadBytesMax = 2 * 1024 * 1024;
 export const snapshotsLoadingMax: number = 8;
 /** Concurrent shard copies for backups. Each holds an engine view. */
 export const copiesMax = 16;
-/** How long a copy's view stays open between pages, in milliseconds. It allows for a slow upload. */
-export const copyIdleMs = 60_000;
 /** Bytes per page of a copy, enough for one backup file. The last row may exceed it. */
 export const copyPageBytesMax: number = 4 * 1024 * 1024;
 /** Rows per page of a background scan. A page occupies the storage thread for a few milliseconds. */
@@ -218,9 +214,10 @@ export const snapshotClaimMs = 30_000;
 /** How long a store rejects new replicas after a snapshot did not fit on its disk, in milliseconds. */
 export const snapshotPauseMs = 30_000;
 
-/** Maximum rows and bytes of the catalog that are read from the engine at a time. */
+/** Maximum rows of the catalog that are read from the engine at a time. */
 export const catalogPageRowsMax = 4_096;
-export const catalogPageBytesMax = 1024 * 1024;
+/** Bytes per page of the catalog, of a read snapshot or of a Raft log. The last row may exceed it. */
+export const pageBytesMax = 1024 * 1024;
 /** Maximum replicas in one page for a placement recovery. With the longest keys, that is about 8 MiB. */
 export const replicasPerPageMax = 1_024;
 
@@ -288,8 +285,6 @@ export const leaveTimeoutMs = 2_000;
 export const pollMs = 20;
 /** How long a replica may take to apply its log during unsafe recovery, in milliseconds. */
 export const forceApplyMs = 10_000;
-/** Bytes of the log suffix that unsafe recovery examines at a time. */
-export const suffixBytesMax = 1024 * 1024;
 /** The size from which a partial count is reported, in bytes. A shard this large is rarely merged. */
 export const partialSizeMin: number = 128 * 1024 * 1024;
 /** Shards whose size is refreshed per interval. With fewer shards, the initial count of each is faster. */
@@ -350,7 +345,6 @@ export const splitPageBytesMax: number = 4 * 1024 * 1024;
 assert(commandBytesMax + opOverheadBytes <= shardBytesMax, 'the largest command fits the bounds of a shard');
 assert(Math.max(writeBytesMax, lockTableLimits.bytes) * 1.25 <= engineValueBytesMax, 'the locks of a key fit a row');
 assert(writeBytesMax * 1.5 <= frameBytesMax, 'the largest write fits a frame between stores, with room');
-assert(streamBytesMax >= commandBytesMax, 'the largest command fits the bounds of a stream');
 assert(writeWindowOpsMin < storeOpsMax, 'the write window can grow above its minimum');
 assert(
   checksumsInFlightMax + copiesMax <= openViewsMax / 2,
@@ -360,7 +354,7 @@ assert(2 * commandOpsMax <= getManyKeysMax, 'the keys of two of the largest read
 assert(valueBytesMax + keyBytesMax < replyBytesMax + frameBytesMax, 'one result always fits a reply frame');
 assert(snapshotsLoadingMax <= openLoadersMax, 'each loading snapshot has a loader');
 assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'several snapshot chunks can be in flight');
-assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
+assert(fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
 assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');
 
 /** The size estimates per interval for the shards of keyspaces with a quota, at about a millisecond each. */
@@ -369,8 +363,6 @@ export const quotaEstimatesMax = 64;
 export const rateBurstMs = 1_000;
 /** The longest queue of retries under a rate limit. A client must be able to retry within its deadline. */
 export const rateRetryQueueMsMax = 2_000;
-/** Reports within this interval repeat the previous request rates, because a short sample would be noisy. */
-export const rateSampleMsMin = 500;
 
 /** The stores that one supervisor runs. The default ports of a store are further apart than this. */
 export const processesMax = 128;

@@ -68,8 +68,8 @@ export function historyStepMs(retainMs: number): number {
 }
 /** How long a hold on a keyspace's history lasts at most without a renewal, in milliseconds. */
 export const holdTtlMsMax = 24 * 60 * 60 * 1000;
-/** How long a store keeps a read snapshot that its client neither reads nor renews, in milliseconds. */
-export const readSnapshotIdleMs = 60_000;
+/** How long a store keeps the view of a read snapshot or a backup's copy that its client does not use. */
+export const viewIdleMs = 60_000;
 /** The longest keyspace name. */
 export const keyspaceNameBytesMax = 128;
 /** Maximum placement member addresses that a client or a store keeps. */
@@ -80,6 +80,9 @@ export const tokenBytesMax = 256;
 export const placementCallTimeoutMs = 3_000;
 /** The minimum scrub rate, in bytes per second. A lower rate would keep engine views open for days. */
 export const scrubBytesPerSecondMin = 64 * 1024;
+/** The longest delay of a timer, about 25 days. Node.js treats a longer one as 1 ms. */
+export const timerDelayMsMax: number = 2 ** 31 - 1;
+
 /** The resolution of operation deadlines, in milliseconds. */
 export const wheelTickMs = 10;
 /** Slots of a timing wheel; a power of two. Longer deadlines take more than one rotation. */

@@ -2,6 +2,7 @@ import { performance } from 'node:perf_hooks';
 import timers from 'node:timers';
 import { scheduler } from 'node:timers/promises';
 import { runInNewContext } from 'node:vm';
+import { timerDelayMsMax } from './limits.js';
 import type { TimerHandle } from './runtime.js';
 
 /**
@@ -84,11 +85,8 @@ const schedulerTimers: RealTimers = {
   },
 };
 
-/** Node.js treats a longer delay than this, about 25 days, as 1 ms. */
-const nativeDelayMsMax = 2 ** 31 - 1;
-
 /** Makes the timers accept any delay, by chaining several that are at most `stepMsMax` long. */
-export function withLongDelays(native: RealTimers, stepMsMax = nativeDelayMsMax): RealTimers {
+export function withLongDelays(native: RealTimers, stepMsMax = timerDelayMsMax): RealTimers {
   const chain = (delayMs: number, fn: () => void, repeats: boolean, keepsProcess = true): Required<TimerHandle> => {
     let timer: TimerHandle;
     let leftMs = delayMs;

@@ -82,13 +82,13 @@ export const batchBytesTarget = 1024 * 1024;
 
 /** The default timeout of an operation, including retries. */
 export const timeoutMsDefault = 10_000;
-/** The longest allowed timeout, one day. A longer one is most likely a mistake in units. */
+/** The longest timeout, staleness bound or lease TTL: one day. More is most likely a mistake in units. */
 export const timeoutMsMax = 24 * 60 * 60 * 1000;
 
 /** An upper bound for the encoding overhead of a mutation or check, excluding its key and value. */
 export const writeFramingBytesMax = 128;
-/** The size of the hash table of per-key write queues. It is a power of two, and matches inFlightOpsMax. */
-export const keyQueueSlots = 4_096;
+/** The size of the hash table of per-key write queues. It is a power of two. */
+export const keyQueueSlots: number = inFlightOpsMax;
 
 /** The retry backoff, from about one round trip up to a small fraction of an election. */
 export const retryDelays: DelayBounds = { firstMs: 10, maxMs: 250 };
@@ -129,11 +129,7 @@ export const replicaStallMs = 500;
 export const replicaTimeoutMsMin = 200;
 /** How long reads avoid a replica that has stalled. */
 export const replicaAvoidedMs = 5_000;
-/** The largest staleness bound, one day. A larger one is most likely a mistake in units. */
-export const maxStalenessMsMax = 24 * 60 * 60 * 1000;
 
-/** The timeout of one attempt to connect to a store. */
-export const connectTimeoutMs = 2_000;
 /**
  * How long a call waits to connect to a member before it tries the next. The connection attempt continues.
  */
@@ -173,10 +169,8 @@ export const lifetimeMsPerByte = 400 / (1024 * 1024);
 export const reservationRenewalMs = reservationMs / 4;
 /** How long a transaction without a reservation may keep the client's other transactions waiting. */
 export const localHoldMsMax = 1_000;
-/** How often the deadlines of waiting transactions are checked. */
-export const localQueueCheckMs = 50;
-/** How often the deadlines of running transaction callbacks are checked. */
-export const callbackCheckMs = 50;
+/** How often the deadlines of waiting transactions and of running callbacks are checked. */
+export const transactionCheckMs = 50;
 /** How long after its deadline a callback may wait for a read, which normally fails with a better error. */
 export const callbackGraceMs = 1_000;
 /** With more paused callbacks than this, a stack trace costs less than searching their reads for a key. */
@@ -228,8 +222,6 @@ export const shardsPageMax = 1_000;
 export const metadataPageMax = 256;
 /** The default timeout when waiting for an admin change. A large replica takes minutes to copy. */
 export const adminWaitMsMax = 10 * 60 * 1000;
-/** The default page size of a scan, about one frame of small rows. */
-export const scanPageRowsDefault = 1_000;
 /** The number of shards that one count() reads concurrently. */
 export const countedShardsMax = 8;
 /** The parts of a range deletion that are ordered separately. Every write is compared with each of them. */
@@ -257,8 +249,6 @@ export const watchOpensPerIterationMax = 256;
 export const watchKeysMax = 65_536;
 /** The minimum TTL of a lease. A shorter lease would expire during every Raft election. */
 export const leaseTtlMsMin = 1_000;
-/** The maximum TTL of a lease, one day. Node.js timers cannot exceed 24 days. */
-export const leaseTtlMsMax = timeoutMsMax;
 /** The default TTL of a lock. It is several times the duration of a Raft election. */
 export const lockTtlMsDefault = 15_000;
 /**
@@ -284,8 +274,6 @@ export const lockWaitersMax = 1_000;
 
 /** The maximum keys of one batchGet or batchWrite call, over all shards. */
 export const batchKeysMax: number = 65_536;
-/** The maximum mutations of an atomic batchWrite, which must fit into one command. */
-export const atomicBatchKeysMax = commandOpsMax;
 
 /** The backoff of a server that is trying to open the keyspace that it serves. */
 export const openDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
@@ -295,7 +283,7 @@ export const keyspaceCheckMs = 500;
 
 assert((keyQueueSlots & (keyQueueSlots - 1)) === 0, 'the table of keys has a power of two of slots');
 assert(batchBytesTarget + commandBytesMax <= frameBytesMax, 'a full frame and the largest command fit a frame');
-assert(batchKeysMax >= atomicBatchKeysMax, 'an atomic batch is no larger than other batches');
+assert(batchKeysMax >= commandOpsMax, 'an atomic batch is no larger than other batches');
 assert(inFlightBytesMax >= commandBytesMax, 'the largest command may be in flight');
 assert(inFlightOpsLimit + batchKeysMax <= outstandingSlotsMax, 'a stream has a slot for every operation in flight');
 assert(inFlightOpsMax <= inFlightOpsLimit, 'the default in-flight limit is within the maximum');

@@ -24,7 +24,7 @@ export const contendedKeysMax = 4_096;
 export const hottestReportedMax = 20;
 /** The keyspaces whose counts are reported. A store with more active ones reports the busiest. */
 export const keyspacesReportedMax = 1_024;
-/** Reports to placement within this many milliseconds of the last measurement carry no new one. */
+/** A report this soon after the last measurement has no new one, because a short sample would be noisy. */
 export const activityIntervalMsMin = 500;
 
 /** Range deletes that wait for placement to write them to the audit log. Older ones go to the server log. */

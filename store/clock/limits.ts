@@ -15,7 +15,7 @@ export const clockJumpMsMin = 100;
 /** Two clocks agree if they differ by at most this many milliseconds. */
 export const clockAgreementMs = 500;
 /** A clock sample whose round trip took longer than this many milliseconds is ignored. */
-export const sampleRoundTripMsMax = 500;
+export const sampleRoundTripMsMax: number = clockAgreementMs;
 /**
  * A store does not echo a clock sample that is older than this many milliseconds, because clock drift would
  * distort the measurement.
@@ -59,7 +59,5 @@ export const repairRewriteBytesMax = 64 * 1024 * 1024;
  * exceeds an election, and the time for which a transaction can hold a key.
  */
 export const lockExtensionWarningMs = 8_000;
-/** The rows of the TTL index that one page of the search for locks reads. */
-export const lockSearchRowsMax = 1_000;
 /** The locks that one write extends. */
 export const extendedLocksPerWriteMax = 32;

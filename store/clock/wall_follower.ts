@@ -1,4 +1,4 @@
-import { scanBytesMax } from '../../src/base/limits.js';
+import { scanBytesMax, scanRowsDefault } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
@@ -21,7 +21,7 @@ import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import type { ClusterClock } from './cluster_clock.js';
-import { clockCheckMs, extendedLocksPerWriteMax, lockExtensionWarningMs, lockSearchRowsMax } from './limits.js';
+import { clockCheckMs, extendedLocksPerWriteMax, lockExtensionWarningMs } from './limits.js';
 
 interface WallFollowerOptions extends Pick<StoreParts, 'runtime' | 'logger' | 'engine'> {
   readonly clock: ClusterClock;
@@ -102,7 +102,7 @@ export class WallFollower {
     const flushed = await Promise.all(machines.map((machine) => this.#write(machine, [])));
     let isComplete = !flushed.includes(false);
     const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
-    const limits = { limit: lockSearchRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0, reverse: false };
+    const limits = { limit: scanRowsDefault, maxBytes: scanBytesMax, valueBytesMax: 0, reverse: false };
     for (let next: Buffer | null = start; next !== null && !this.#isStopped;) {
       const page = await engine.scan({ start: next, end, ...limits });
       for (const [machine, keys] of this.#selectLocks(page.rows.map(({ key }) => ttlKeyToDataKey(key)))) {

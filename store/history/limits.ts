@@ -43,8 +43,6 @@ export const overlayChangeBytes = 160;
 export const snapshotCatchUpMs = 1_000;
 /** How often the store checks its replicas during that wait, in milliseconds. */
 export const snapshotCatchUpPollMs = 5;
-/** Bytes per page of a read snapshot. The last entry may exceed it. */
-export const snapshotReadBytesMax = 1024 * 1024;
 /** Pages of read snapshots that a store reads at a time. */
 export const snapshotPagesInFlightMax = 256;
 

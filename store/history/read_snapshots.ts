@@ -1,6 +1,6 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
-import { readSnapshotIdleMs, scanRowsMax } from '../../src/base/limits.js';
+import { scanRowsMax, viewIdleMs } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/model/wire_errors.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
@@ -123,7 +123,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     if (snapshot === undefined) return snapshotLost();
     const { deadlines } = this.#options;
     deadlines.remove(snapshot.idle);
-    deadlines.add(snapshot.idle, readSnapshotIdleMs);
+    deadlines.add(snapshot.idle, viewIdleMs);
     await snapshot.view;
     if (request.$case === 'seal') return this.#seal(snapshot, request.value);
     if (request.$case !== 'read') return { revision: snapshot.revision };

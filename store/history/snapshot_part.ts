@@ -8,12 +8,13 @@ import { nextStart } from '../../src/storage/packed_rows.js';
 import type { ReadSnapshotResult, SnapshotRow } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isExpired, sliceRowHeader } from '../../src/net/wire/row_codec.js';
+import { pageBytesMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardState } from '../shard/shard_state.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { overlayChangeBytes, snapshotReadBytesMax } from './limits.js';
+import { overlayChangeBytes } from './limits.js';
 import { resolvedRevision } from './shard_history.js';
 
 /** A change that was applied after the view had been opened. A null row deletes the key. */
@@ -114,7 +115,7 @@ export class SnapshotPart implements ChangeListener {
     const { start } = requested;
     const end = requested.end.compare(this.#range.end) < 0 ? requested.end : this.#range.end;
     const overlay = this.#overlay;
-    const page = await view.scan({ start, end, limit, maxBytes: snapshotReadBytesMax });
+    const page = await view.scan({ start, end, limit, maxBytes: pageBytesMax });
     let next = nextStart(page) ?? end;
     const indexOf = (key: Buffer): number =>
       firstIndex(overlay.length, (at) => (overlay[at]?.key ?? key).compare(key) >= 0);
@@ -126,7 +127,7 @@ export class SnapshotPart implements ChangeListener {
       if (prefix.length > 0 && !hasPrefix(key.subarray(this.#keys.userKeyAt), prefix)) continue;
       rows.push({ key: toEncodedKey(key), row: keysOnly ? sliceRowHeader(value) : value });
       bytes += key.length + value.length;
-      if (rows.length < limit && bytes < 2 * snapshotReadBytesMax) continue;
+      if (rows.length < limit && bytes < 2 * pageBytesMax) continue;
       if (page.more || newer.length > 0) next = keyAfter(key);
       break;
     }

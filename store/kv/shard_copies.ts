@@ -1,17 +1,11 @@
 import { createHash } from 'node:crypto';
+import { viewIdleMs } from '../../src/base/limits.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { Engine, EngineView, PackedPage } from '../../src/storage/engine.js';
 import { failedPrecondition, serverIsBusy } from '../../src/model/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type CopyOp, encodeCopyPageHead, ResultKind } from '../../src/net/wire/kv_codec.js';
-import {
-  busyRetryAfterMs,
-  copiesMax,
-  copyIdleMs,
-  copyPageBytesMax,
-  snapshotPageBytesMax,
-  pageRowsMax,
-} from '../limits.js';
+import { busyRetryAfterMs, copiesMax, copyPageBytesMax, snapshotPageBytesMax, pageRowsMax } from '../limits.js';
 import { resolvedRevision } from '../history/shard_history.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -95,7 +89,7 @@ export class ShardCopies {
       // Another attempt at the same page may have finished first, and may have closed the view.
       this.#deadlines.remove(copy.idle);
       if (isLast) this.#close(id);
-      else if (this.#copies.has(id)) this.#deadlines.add(copy.idle, copyIdleMs);
+      else if (this.#copies.has(id)) this.#deadlines.add(copy.idle, viewIdleMs);
     }
     const sha256 = hash.digest();
     const head = { view: isLast ? 0 : id, revision, resolved, nextKey: toEncodedKey(next ?? end), entries, sha256 };

@@ -3,7 +3,7 @@ import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { valueIn } from '../../src/storage/scan_options.js';
 import { type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
-import { catalogPageBytesMax, catalogPageRowsMax } from '../limits.js';
+import { catalogPageRowsMax, pageBytesMax } from '../limits.js';
 
 /** The header row is the last update without its rows. */
 const headerKey = storeKey('catalog');
@@ -71,7 +71,7 @@ export class StoredCatalog {
       const header = await valueIn(view, headerKey);
       if (header === null) return null;
       const rows: CatalogRow[] = [];
-      const limits = { end: rowsEnd, limit: catalogPageRowsMax, maxBytes: catalogPageBytesMax, reverse: false };
+      const limits = { end: rowsEnd, limit: catalogPageRowsMax, maxBytes: pageBytesMax, reverse: false };
       for (let start = rowPrefix; ;) {
         const page = await view.scan({ start, ...limits });
         for (const { key, value } of page.rows) rows.push({ key: key.subarray(rowPrefix.length), value });

@@ -1,8 +1,9 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import { quotaExceeded, rateLimited, type TypedError } from '../../src/model/wire_errors.js';
 import type { Allowances, KeyspaceAllowance, KeyspaceRate, RateReport } from '../../src/gen/skerry/v1/placement.js';
+import { activityIntervalMsMin } from '../activity/limits.js';
 import type { Priority } from '../kv/write_priority.js';
-import { rateCreditMs, rateSampleMsMin } from '../limits.js';
+import { rateCreditMs } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { RequestBucket } from './request_bucket.js';
 import { mayGrow } from './write_growth.js';
@@ -139,7 +140,7 @@ export class KeyspaceLimiters {
   report(): RateReport | undefined {
     const nowMs = this.#runtime.nowMs();
     const elapsedMs = nowMs - this.#sampledAtMs;
-    if (elapsedMs < rateSampleMsMin) return this.#lastReport;
+    if (elapsedMs < activityIntervalMsMin) return this.#lastReport;
     this.#sampledAtMs = nowMs;
     const keyspaces = this.all().flatMap((limiter) => limiter.takeRate(elapsedMs) ?? []);
     this.#lastReport = keyspaces.length === 0 ? undefined : { keyspaces };

@@ -13,7 +13,7 @@ import { EntryType } from '../../src/raft/message.js';
 import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
 import { startTimeline } from '../shard/apply_timeline.js';
 import { getEpoch } from '../shard/descriptor.js';
-import { forceApplyMs, pollMs, suffixBytesMax, sessionFrameShardsMax } from '../limits.js';
+import { forceApplyMs, pageBytesMax, pollMs, sessionFrameShardsMax } from '../limits.js';
 import { encodeReplicaRecord, encodeSessionRecord } from '../shard/replica_records.js';
 import type { Replicas } from './replicas.js';
 import { ShardState } from '../shard/shard_state.js';
@@ -215,8 +215,8 @@ async function removesReplica(
   const isLeaving = shard.replicas.some((r) => r.replicaId === replicaId && r.role === ReplicaRole.OUTGOING_VOTER);
   const end = log.lastIndex() + 1;
   for (let at = applied.index + 1; at < end;) {
-    await log.load(at, end, suffixBytesMax);
-    const entries = log.entries(at, end, suffixBytesMax);
+    await log.load(at, end, pageBytesMax);
+    const entries = log.entries(at, end, pageBytesMax);
     if (typeof entries === 'string') return 'FORCE_LOG_UNAVAILABLE';
     for (const { type, data } of entries) {
       const change = type === EntryType.EntryNormal ? null : decodeConfChange(data);

@@ -9,7 +9,7 @@ import {
   readRevision,
 } from '../../src/net/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
-import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
+import { resultOverheadBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
@@ -142,7 +142,7 @@ export class StoreWatch {
 }
 
 function changeSize({ key, row }: Change): number {
-  return key.length + row.length + watchChangeBytes;
+  return key.length + row.length + resultOverheadBytes;
 }
 
 type Index = Map<string, Set<StoreWatch>>;

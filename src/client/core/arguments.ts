@@ -9,9 +9,9 @@ import {
 } from '../../base/limits.js';
 import type { Runtime } from '../../base/runtime.js';
 import { anyRevision, type Mutation, needsFullEntry } from '../../net/wire/kv_codec.js';
+import { timeoutMsMax } from '../limits.js';
 import { consistencyFollower, consistencyLinearizable, consistencyStale } from './router/consistency.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
-import { maxStalenessMsMax, timeoutMsMax } from '../limits.js';
 
 /** Argument validation. Each function throws SkerryError INVALID_ARGUMENT with a stable reason. */
 
@@ -261,9 +261,9 @@ export function validateExpiryTime(expiresAtMs: number): number {
 /** Returns the staleness bound in whole milliseconds, or undefined if the read tolerates none or any. */
 export function parseMaxStaleness({ maxStaleness, consistency = 'stale' }: ReadOptions): number | undefined {
   if (maxStaleness === undefined) return undefined;
-  if (!Number.isFinite(maxStaleness) || maxStaleness < 0 || maxStaleness > maxStalenessMsMax) {
+  if (!Number.isFinite(maxStaleness) || maxStaleness < 0 || maxStaleness > timeoutMsMax) {
     const message =
-      `maxStaleness must be a number of milliseconds from 0 to ${maxStalenessMsMax}; ` +
+      `maxStaleness must be a number of milliseconds from 0 to ${timeoutMsMax}; ` +
       "for no bound, use consistency 'stale'";
     throw invalidArgument('maxStaleness', 'OUT_OF_RANGE', message);
   }

@@ -1,4 +1,5 @@
 import { assert, must } from '../../base/assert.js';
+import { scanRowsDefault } from '../../base/limits.js';
 import { within } from '../../base/runtime.js';
 import { decodeKey, hasPrefix, inRange, type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
@@ -13,14 +14,7 @@ import {
   unwrapResults,
 } from './router/batch.js';
 import { SkerryError } from '../errors.js';
-import {
-  deletedKeysMax,
-  deletedShardsMax,
-  deletionPartsMax,
-  scanPageRowsDefault,
-  shardSilenceMs,
-  timeoutMsMax,
-} from '../limits.js';
+import { deletedKeysMax, deletedShardsMax, deletionPartsMax, shardSilenceMs, timeoutMsMax } from '../limits.js';
 import type { KeyFilter } from './router/key_queues.js';
 import { DeleteRangeOperation, type WriteConditions } from './router/operation.js';
 import { mayHaveApplied } from './router/operation_errors.js';
@@ -184,7 +178,7 @@ async function deleteFound(context: BatchContext, bounds: KeyBounds, span: KeySp
     limit: Infinity,
     reverse: false,
     keysOnly: true,
-    pageSize: scanPageRowsDefault,
+    pageSize: scanRowsDefault,
     consistency,
     time: { timeoutMs: timeoutMsMax, endMs: deadlineMs },
     signal,

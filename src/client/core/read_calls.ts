@@ -1,10 +1,10 @@
 import { toMapKey } from '../../model/encoded_key.js';
-import { scanRowsMax } from '../../base/limits.js';
+import { commandOpsMax, scanRowsDefault, scanRowsMax } from '../../base/limits.js';
 import { anyRevision, type CopyOp, type CopyPage, type KeyRow } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, ScanOptions } from './arguments.js';
 import * as check from './arguments.js';
-import { atomicBatchKeysMax, batchKeysMax, scanPageRowsDefault } from '../limits.js';
+import { batchKeysMax } from '../limits.js';
 import { batchGet, toBatchItem } from './router/batch.js';
 import { countRows } from './router/range_count.js';
 import { scanPages } from './router/range_scan.js';
@@ -89,7 +89,7 @@ export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly 
   optionNames: check.writeOptionNames,
   isRefusable: true,
   describe: (keys) => ({ operation: 'getMany', keys }),
-  parse: (keys) => parseKeys(keys, atomicBatchKeysMax),
+  parse: (keys) => parseKeys(keys, commandOpsMax),
   run: async (target, keys, options) => {
     const { core } = target;
     const items = keys.map((key) => toBatchItem(core, key, null));
@@ -124,7 +124,7 @@ export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<r
       limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,
-      pageSize: check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax),
+      pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
       consistency: check.parseConsistency(options),
       maxStalenessMs: check.parseMaxStaleness(options),
       time: toTimeLimits(core, options),

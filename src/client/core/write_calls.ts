@@ -1,3 +1,4 @@
+import { commandOpsMax } from '../../base/limits.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type { Mutation, WriteResult } from '../../net/wire/kv_codec.js';
 import type {
@@ -12,7 +13,7 @@ import type {
 import * as check from './arguments.js';
 import { deleteRange, deleteRangeByShard } from './delete_range.js';
 import { invalidArgument } from '../errors.js';
-import { atomicBatchKeysMax, batchKeysMax } from '../limits.js';
+import { batchKeysMax } from '../limits.js';
 import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from './mutations.js';
 import type { SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import { batchWrite, toBatchItem } from './router/batch.js';
@@ -81,7 +82,7 @@ export const batchWriteCall: Call<
   describe: (mutations) => ({ operation: 'batchWrite', keys: listKeys(mutations) }),
   parse: (mutations, options) => {
     const atomic = options.atomic ?? false;
-    check.checkBatchSize(mutations.length, 'mutations', atomic ? atomicBatchKeysMax : batchKeysMax);
+    check.checkBatchSize(mutations.length, 'mutations', atomic ? commandOpsMax : batchKeysMax);
     return mutations.map((mutation) => toBatchMutation(mutation, atomic));
   },
   listMutations: (mutations) => mutations,

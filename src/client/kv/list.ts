@@ -1,3 +1,4 @@
+import { scanRowsDefault } from '../../base/limits.js';
 import type { KeyRow } from '../../net/wire/kv_codec.js';
 import { decodeRowInPlace } from '../../net/wire/row_codec.js';
 import {
@@ -8,7 +9,6 @@ import {
   type ScanOptions,
 } from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
-import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../core/raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
 import { flattenPages } from './flatten_pages.js';
@@ -96,7 +96,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const end = range.end ?? (client.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
     // An unbounded scan also returns internal keys, which must not count towards the limit.
     const isBounded = range.prefix.length > 0 || end !== undefined;
-    const most = isBounded ? { limit: rowsMax } : { pageSize: Math.min(rowsMax, scanPageRowsDefault) };
+    const most = isBounded ? { limit: rowsMax } : { pageSize: Math.min(rowsMax, scanRowsDefault) };
     const fullScan = range.fullScan ?? false;
     const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: decodeCursor(after) };
     const progress = { left, onUnreadable };

@@ -1,3 +1,4 @@
+import { scanRowsDefault } from '../../base/limits.js';
 import { decodeKey, encodeKey, partitioningHash, partitioningRange, keyAfter } from '../../model/encoded_key.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { type DecodedRow, decodeRow, revisionText } from '../../net/wire/row_codec.js';
@@ -8,7 +9,6 @@ import { invalidArgument } from '../errors.js';
 import { type HistoryCallLimits, noKey } from '../core/history/history_calls.js';
 import { snapshotGetsMax } from '../core/history/limits.js';
 import type { ReadSnapshot } from '../core/history/read_snapshot.js';
-import { scanPageRowsDefault } from '../limits.js';
 import { encodedRange, rangeAfterKey } from '../core/router/range_scan.js';
 import type { KeyEntry } from '../core/raw_types.js';
 import { type MaybeEntry, decodeMaybeEntry, type Revision, type Scope } from './entry.js';
@@ -98,7 +98,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
       span = rangeAfterKey(span, encodeKey(this.#partitioning, check.toKeyBytes(options.after, 'after')), false);
     }
     if (span === null) return;
-    const { limit = Infinity, pageSize = scanPageRowsDefault, keysOnly = false } = options;
+    const { limit = Infinity, pageSize = scanRowsDefault, keysOnly = false } = options;
     const scan = { ...span, prefix: bounds.prefix, limit, pageSize, keysOnly };
     for await (const rows of this.#source.pages(scan, this.#limits(options))) {
       // Rows are copied, because a view would keep the whole page in memory while any row is in use.

@@ -10,10 +10,11 @@ import { type HttpExchange, startHttpExchanges } from '../../net/transport/port/
 import type { SocketServer } from '../../net/transport/port/socket_server.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../net/transport/port/tls_acceptor.js';
 import { type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
+import { responseSliceBytes } from '../shared/limits.js';
 import type { Source } from './data/snapshot_read.js';
 import * as calls from './deno_kv_calls.js';
 import { HttpError, serviceUnavailable, toHttpError } from './http_error.js';
-import { closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, responsePartBytes, watchPingMs } from './limits.js';
+import { closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, watchPingMs } from './limits.js';
 import { PacedBody } from './paced_body.js';
 
 export interface DenoKvServerOptions {
@@ -181,7 +182,7 @@ export class DenoKvServer {
     });
     if (paced?.isClosed === true) return;
     const response = exchange.respond(200, 'application/x-protobuf');
-    if (message.length <= responsePartBytes) response.end(message);
+    if (message.length <= responseSliceBytes) response.end(message);
     else
       void open()
         .write(response, message)

@@ -43,8 +43,6 @@ export const closeGraceMs = 12_000;
 export const openWaitMs = 5_000;
 /** How long a client may use the database metadata and token before it fetches them again. */
 export const metadataMs: number = 60 * 60 * 1000;
-/** A larger response is written in parts of this size, each of which shows that its reader makes progress. */
-export const responsePartBytes = 64 * 1024;
 /** The keepalive interval of a watch. */
 export const watchPingMs = 5_000;
 

@@ -2,7 +2,7 @@ import type { Writable } from 'node:stream';
 import type { BufferMeter } from '../../client/core/raw_types.js';
 import type { HttpExchange } from '../../net/transport/port/http_exchanges.js';
 import type { OpenStreams, StreamOwner } from '../shared/index.js';
-import { responsePartBytes } from './limits.js';
+import { responseSliceBytes } from '../shared/limits.js';
 
 /**
  * Writes the body of a response as fast as its client reads, and keeps it in the store's account of streams.
@@ -44,10 +44,10 @@ export class PacedBody {
     this.#writes++;
     this.meter(bytes.length);
     return (this.#lastWrite = this.#lastWrite.then(async () => {
-      for (let at = 0; at < bytes.length && !this.#isClosed; at += responsePartBytes, this.#sentParts++) {
+      for (let at = 0; at < bytes.length && !this.#isClosed; at += responseSliceBytes, this.#sentParts++) {
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
-          response.write(bytes.subarray(at, at + responsePartBytes), () => resolve());
+          response.write(bytes.subarray(at, at + responseSliceBytes), () => resolve());
         });
       }
       this.meter(-bytes.length);

@@ -14,9 +14,8 @@ export const transactionWeight = 4;
 export const waitingCallsMax = 100_000;
 /** How long a stream waits for the routes of its keyspace, before it sends its caller to another store. */
 export const streamOpenMs = 5_000;
-/** The shortest and the longest interval of heartbeats. */
+/** The shortest interval of heartbeats. */
 export const heartbeatMsMin = 100;
-export const heartbeatMsMax: number = 2 ** 31 - 1;
 /** How long the last response of a stream that has ended waits for its reader. The stream is then reset. */
 export const unreadLingerMs = 10_000;
 /** A stopping store waits this long for unary calls, because their outcome would otherwise be unknown. */
@@ -31,8 +30,6 @@ export const deadlineMarginShare = 0.1;
 
 /** The entries in one response. gRPC clients by default reject messages above 4 MiB. */
 export const responseBytesMax = 3 * 1024 * 1024;
-/** A reader that accepts this much of a response has made progress. Each slice is a write to the socket. */
-export const responseSliceBytes = 64 * 1024;
 /** Memory pressure does not end a waiting transaction that holds less, because that would free too little. */
 export const sparedTransactionBytesMax = 16 * 1024;
 /** What an entry needs in a response besides its keys and its value. */

@@ -1,18 +1,13 @@
 import type { Writable } from 'node:stream';
+import { timerDelayMsMax } from '../../base/limits.js';
 import type { TimerHandle } from '../../base/runtime.js';
 import type { BufferMeter } from '../../client/core/raw_types.js';
 import { SkerryError } from '../../client/errors.js';
 import { resetCall, sliceResponses } from '../../net/transport/port/http2_sessions.js';
 import type { StreamAccount } from '../shared/index.js';
+import { responseSliceBytes } from '../shared/limits.js';
 import type { GatewayCall, GatewayOptions } from './gateway_call.js';
-import {
-  heartbeatMsMax,
-  heartbeatMsMin,
-  responseBytesMax,
-  responseSliceBytes,
-  sparedTransactionBytesMax,
-  unreadLingerMs,
-} from './limits.js';
+import { heartbeatMsMin, responseBytesMax, sparedTransactionBytesMax, unreadLingerMs } from './limits.js';
 
 /**
  * The responses of a stream: their backpressure, their heartbeats and the memory that they hold.
@@ -84,7 +79,7 @@ export class ResponseStream {
   /** Sends the response now, and whenever the stream has been idle for the interval. 0 means never. */
   startHeartbeats(intervalMs: number, response: object): void {
     if (intervalMs === 0) return;
-    this.#heartbeat = { intervalMs: Math.min(Math.max(intervalMs, heartbeatMsMin), heartbeatMsMax), response };
+    this.#heartbeat = { intervalMs: Math.min(Math.max(intervalMs, heartbeatMsMin), timerDelayMsMax), response };
     this.#write(response);
   }
 

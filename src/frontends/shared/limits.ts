@@ -20,3 +20,5 @@ export const streamPressureBytes: number = 64 * 1024 * 1024;
 export const admissionWaitMs = 4_000;
 /** The mean interval at which it looks again. The jitter keeps waiting streams from starting together. */
 export const admissionPollMs = 200;
+/** A reader that accepts this much of a response has made progress. Each slice is a write to the socket. */
+export const responseSliceBytes = 64 * 1024;

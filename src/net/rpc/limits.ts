@@ -17,7 +17,7 @@ export const slowAcceptMsMax = 30_000;
  * cannot be pinged, so a silent server would otherwise keep it open indefinitely.
  */
 export const closeGraceMs = 2_000;
-/** The HTTP/2 receive window. It holds many responses, so that the server rarely waits for credit. */
+/** The HTTP/2 receive window of clients and servers. With this size, a sender rarely waits for credit. */
 export const receiveWindowBytes = 4 * 1024 * 1024;
 /** The calls of one connection, after which new calls use another one. HTTP/2 has 2^30 ids for them. */
 export const connectionCallsMax: number = 2 ** 29;

@@ -8,6 +8,7 @@ import {
   tokenBytesMax,
   valueBytesMax,
 } from '../../base/limits.js';
+import { receiveWindowBytes } from '../rpc/limits.js';
 import { frameItemsMax } from '../wire/limits.js';
 
 /**
@@ -24,11 +25,6 @@ export const streamBytesInFlightMax = 1024 * 1024;
 /** The hosts that may be connected concurrently. It exceeds the number of stores in a cluster. */
 export const peersMax = 1024;
 
-/**
- * The HTTP/2 window for client streams and connections. It lets a large frame pass without waiting for
- * credit.
- */
-export const flowControlWindowBytes = 4 * 1024 * 1024;
 /** Streams that one client connection may have open at a time. */
 export const concurrentStreamsMax = 10_000;
 /**
@@ -66,8 +62,8 @@ export const serverKeepaliveTimeMs = 1_000;
 export const serverSilentIntervalsMax = 4;
 /** A client may be silent for one more interval for each such amount that is on its way to it: 0.5 Mbit/s. */
 export const slowLinkBytesPerInterval: number = 64 * 1024;
-/** That extension covers a window of flowControlWindowBytes, after which a client must grant more. */
-export const transferIntervalsMax: number = flowControlWindowBytes / slowLinkBytesPerInterval;
+/** That extension covers a window of receiveWindowBytes, after which a client must grant more. */
+export const transferIntervalsMax: number = receiveWindowBytes / slowLinkBytesPerInterval;
 /**
  * The time in which a client that keeps sending must acknowledge a ping. It is long, because grpc-js also
  * counts the server's own stalls, and the time that the ping and its acknowledgement wait behind data.
@@ -87,8 +83,6 @@ export const defaultResetLimits: ResetLimits = { streamResetBurst: 1_000, stream
 export const raisedResetLimits: ResetLimits = { streamResetBurst: 2 * concurrentStreamsMax, streamResetRate: 1_000 };
 /** The share of the burst that is kept for resets which the server does not see. */
 export const resetReserveShare = 0.25;
-/** The longest deadline that grpc-js can represent, about 24 days. */
-export const grpcTimeoutMsMax: number = 2 ** 31 - 1;
 
 /** The initial and maximum backoff between connection attempts. The delay doubles each time, with jitter. */
 export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
@@ -189,7 +183,7 @@ export const snapshotResumePauseMs = 200;
 /** The sender aborts after this many consecutive streams without progress. */
 export const snapshotResumesWithoutProgressMax = 4;
 /** How long the receiver keeps a partial snapshot so that the transfer can resume. */
-export const snapshotParkedMs = 30_000;
+export const snapshotParkedMs: number = snapshotResumeWaitMs + 5 * handshakeTimeoutMs;
 /**
  * The partial snapshots that are kept before the oldest is dropped. It is below the limit on concurrent
  * incoming snapshots, so that new transfers can still start.
@@ -204,7 +198,6 @@ export const serverCloseGraceMs = 1_000;
 assert(commandBytesMax + valueBytesMax <= envelopeBytesMax, 'an envelope fits the largest command plus one value');
 assert(valueBytesMax + keyBytesMax < snapshotChunkBytesMax, 'the largest row fits a chunk');
 assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
-assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'a partial snapshot outlasts the sender wait');
 assert(2 * hostKeepalive.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');

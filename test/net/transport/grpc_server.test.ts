@@ -11,9 +11,9 @@ import {
 import { once } from 'node:events';
 import t from 'tap';
 import { KvService } from '../../../src/gen/skerry/v1/kv.js';
+import { receiveWindowBytes } from '../../../src/net/rpc/limits.js';
 import { startGrpcServer, type GrpcService } from '../../../src/net/transport/port/grpc_server.js';
 import { AddressInUseError, BindError } from '../../../src/net/transport/port/host_port.js';
-import { flowControlWindowBytes } from '../../../src/net/transport/limits.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 
 /** A one-time event that a test can await. */
@@ -116,11 +116,11 @@ t.test('the server advertises the large flow control window', async (t) => {
   t.teardown(() => server.close());
   const session = connect(`http://127.0.0.1:${server.port}`);
   t.teardown(() => session.destroy());
-  while (session.remoteSettings.initialWindowSize !== flowControlWindowBytes) await once(session, 'remoteSettings');
-  t.equal(session.remoteSettings.initialWindowSize, flowControlWindowBytes, 'per stream');
+  while (session.remoteSettings.initialWindowSize !== receiveWindowBytes) await once(session, 'remoteSettings');
+  t.equal(session.remoteSettings.initialWindowSize, receiveWindowBytes, 'per stream');
   // A ping's acknowledgement comes after the window update that was sent before it.
   await new Promise((resolve) => session.ping(resolve));
-  t.equal(session.state.remoteWindowSize, flowControlWindowBytes, 'per connection');
+  t.equal(session.state.remoteWindowSize, receiveWindowBytes, 'per connection');
 });
 
 t.test('close lets a call in progress finish and rejects new ones', async (t) => {

@@ -16,8 +16,8 @@ import { AdminService, CreateKeyspaceRequest } from '../../../src/gen/skerry/v1/
 import { BatchWriteRequest, KvService } from '../../../src/gen/skerry/v1/kv.js';
 import { RecoverService } from '../../../src/gen/skerry/v1/recover.js';
 import { frameMessage, MessageParser } from '../../../src/net/rpc/grpc_format.js';
+import { receiveWindowBytes } from '../../../src/net/rpc/limits.js';
 import {
-  flowControlWindowBytes,
   requestNumbersMax,
   serverKeepaliveTimeMs,
   serverSilentIntervalsMax,
@@ -159,7 +159,7 @@ t.test('reflection stops reading requests while its responses are unread', async
   const parser = new MessageParser(frameBytesMax);
   let answers = 0;
   stream.on('data', (chunk: Buffer) => (answers += parser.push(chunk).length));
-  session.settings({ initialWindowSize: flowControlWindowBytes });
+  session.settings({ initialWindowSize: receiveWindowBytes });
   await once(stream, 'end');
   t.equal(answers, questions, 'the others get their responses later');
 });

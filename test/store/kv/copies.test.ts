@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { viewIdleMs } from '../../../src/base/limits.js';
 import { EngineError } from '../../../src/storage/engine.js';
 import { RowUnpacker } from '../../../src/storage/packed_rows.js';
 import { type CopyOp, type CopyPage, encodeCopyOp, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { decodeRow } from '../../../src/net/wire/row_codec.js';
-import { copiesMax, copyIdleMs, copyPageBytesMax } from '../../../store/limits.js';
+import { copiesMax, copyPageBytesMax } from '../../../store/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
@@ -78,7 +79,7 @@ t.test('the number of copies is limited, and idle ones are closed', async (t) =>
   for (let i = 0; i < copiesMax; i++) pages.push(await pageOf(world, { endKey }));
   const one = encodeCopyOp({ startKey: none, endKey, view: 0, sha256: none });
   t.strictSame(await world.op(1, OpKind.copy, one), { error: 'serverIsBusy copies' });
-  await world.clock.advance(copyIdleMs + 1_000);
+  await world.clock.advance(viewIdleMs + 1_000);
   t.strictSame(entriesOf(await pageOf(world, { endKey })), ['a=1']);
   const { view } = must(pages[0], 'a page');
   t.strictSame(await world.op(1, OpKind.copy, encodeCopyOp({ startKey: endKey, endKey: none, view, sha256: none })), {
@@ -97,7 +98,7 @@ t.test('a copy is also closed after a failed page read', async (t) => {
   const one = encodeCopyOp({ startKey: none, endKey: none, view: 0, sha256: none });
   for (let i = 0; i < copiesMax; i++) assertMatch(t, await world.op(1, OpKind.copy, one), { error: /^serverIsBusy/ });
   engine.openView = open;
-  await world.clock.advance(copyIdleMs + 1_000);
+  await world.clock.advance(viewIdleMs + 1_000);
   t.strictSame(entriesOf(await pageOf(world)), ['a=1']);
   await world.close();
 });

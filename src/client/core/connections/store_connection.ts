@@ -1,4 +1,5 @@
 import type { Runtime } from '../../../base/runtime.js';
+import { connectAttemptMs } from '../../../net/rpc/limits.js';
 import {
   contentBytes,
   decodeBatchResponse,
@@ -10,7 +11,7 @@ import {
 } from '../../../net/wire/kv_codec.js';
 import { KvService } from '../../../gen/skerry/v1/kv.js';
 import type { RpcStream, StreamChannel } from '../../../net/rpc/channel.js';
-import { batchBytesTarget, batchOpsMax, connectTimeoutMs } from '../../limits.js';
+import { batchBytesTarget, batchOpsMax } from '../../limits.js';
 import type { Operation } from '../router/operation.js';
 import { controlOpHeader, OpenWatches } from './open_watches.js';
 import { OutstandingOperations } from './outstanding.js';
@@ -166,7 +167,7 @@ export class StoreConnection {
 
   async #connect(): Promise<void> {
     this.#state = 'connecting';
-    const failure = await this.#channel.connected(connectTimeoutMs);
+    const failure = await this.#channel.connected(connectAttemptMs);
     if (this.#isClosed()) return;
     if (failure !== null) {
       this.#state = 'idle';

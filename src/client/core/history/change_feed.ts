@@ -1,10 +1,9 @@
 import { keyAfter, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
-import { historyStepMs } from '../../../base/limits.js';
+import { historyStepMs, scanRowsDefault } from '../../../base/limits.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { readRevision } from '../../../net/wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
-import { scanPageRowsDefault } from '../../limits.js';
 import type { BufferMeter } from '../raw_types.js';
 import { ChangeReader, type LoggedChange, type SpanPosition } from './change_reader.js';
 import { CursorCodec, type FeedPosition, type SavedPosition } from './feed_cursor.js';
@@ -178,7 +177,7 @@ export class ChangeFeed {
           ...span,
           prefix: selection.prefix,
           limit: Infinity,
-          pageSize: scanPageRowsDefault,
+          pageSize: scanRowsDefault,
           keysOnly: false,
         };
         for await (const rows of snapshot.pages(scan, this.#limits)) {

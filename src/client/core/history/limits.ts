@@ -12,7 +12,7 @@ export const retentionPassesMax = 5;
  */
 export const pollWaitMs = 5_000;
 /** The time by which the timeout of such a request exceeds pollWaitMs, in milliseconds. */
-export const pollTimeoutMs = 5_000;
+export const pollTimeoutMs: number = pollWaitMs;
 /** The shortest interval between two polls of a shard that has no backlog, in milliseconds. */
 export const pollIntervalMs = 20;
 /** The page bytes that a feed divides among its shards. It buffers about two pages of each. */

@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { scanRowsDefault } from '../../../base/limits.js';
 import type { KeySpan } from '../../../model/encoded_key.js';
 import {
   compareClaims,
@@ -13,7 +14,6 @@ import { type MirrorClaim, type MirrorCommand, type MirrorPeer, MirrorRecord } f
 import { encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { anyRevision, type Mutation } from '../../../net/wire/kv_codec.js';
 import { SkerryError } from '../../errors.js';
-import { scanPageRowsDefault } from '../../limits.js';
 import type { OperationOptions } from '../arguments.js';
 import { toBatchContext, toTimeLimits } from '../call.js';
 import type { ClientCore } from '../client_core.js';
@@ -145,7 +145,7 @@ export class MirrorAccess {
       prefix: noKey,
       reverse: false,
       keysOnly: true,
-      pageSize: scanPageRowsDefault,
+      pageSize: scanRowsDefault,
       consistency: consistencyLinearizable,
       time: toTimeLimits(core, options),
       signal: options.signal,

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../base/backoff.js';
+import { viewIdleMs } from '../../../base/limits.js';
 import { inRange, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
-import { readSnapshotIdleMs } from '../../../base/limits.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
@@ -133,7 +133,7 @@ export class ReadSnapshot {
     await untilTrueOrAllDone(sealing, () => this.#isCovered());
     if (!this.#isCovered()) throw cannotOpen(failures);
     this.#registry.add(this);
-    this.#renewal = core.runtime.every(readSnapshotIdleMs / 4, () => this.#renew());
+    this.#renewal = core.runtime.every(viewIdleMs / 4, () => this.#renew());
     this.#renewal.unref?.();
   }
 

@@ -3,7 +3,7 @@ import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { Claim, WaitQueue } from '../../../model/wait_queue.js';
 import { Signals } from '../abort_signals.js';
 import { abortedError, closedError, SkerryError } from '../../errors.js';
-import { localQueueCheckMs, localHoldMsMax, waitingForKeyMin, waitingTransactionsMax } from '../../limits.js';
+import { localHoldMsMax, transactionCheckMs, waitingForKeyMin, waitingTransactionsMax } from '../../limits.js';
 import { LoadShedder } from '../load/load_shedder.js';
 import type { BatchContext } from '../router/batch.js';
 
@@ -89,7 +89,7 @@ export class LocalQueue {
       this.#waiters.add(waiter);
       if (load.waiting++ === 0) this.#loads.set(load.name, load);
       if (signal !== undefined) this.#signals.register(waiter, signal);
-      this.#timer ??= this.#runtime.every(localQueueCheckMs, () => this.#checkTimes());
+      this.#timer ??= this.#runtime.every(transactionCheckMs, () => this.#checkTimes());
     });
   }
 

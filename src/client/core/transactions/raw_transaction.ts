@@ -1,12 +1,11 @@
 import { hasPrefix } from '../../../model/encoded_key.js';
 import { type Footprint, rangeContains } from '../../../model/footprint.js';
-import { scanRowsMax } from '../../../base/limits.js';
+import { scanRowsDefault, scanRowsMax } from '../../../base/limits.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 import type { CountOptions, KeyLike, ScanOptions, UserKeyRange } from '../arguments.js';
 import * as check from '../arguments.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
-import { scanPageRowsDefault } from '../../limits.js';
 import { type ClientMutation, toWireMutation } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
@@ -153,7 +152,7 @@ export class TransactionAttempt {
     check.rejectMaxStaleness(options);
     const { reverse = false, keysOnly = false, validate = true } = options;
     let left = options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit');
-    const pageSize = check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax);
+    const pageSize = check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax);
     const span = this.#toSpan(options);
     if (span === null) return;
     const buffered = reverse ? this.#bufferedKeysInRange(span) : this.#bufferedKeysInRange(span).reverse();

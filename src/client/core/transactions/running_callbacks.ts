@@ -3,7 +3,7 @@ import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { Signals } from '../abort_signals.js';
 import { findCallerFrames, nameFrame } from '../caller_frames.js';
 import { abortedError, closedError, invalidArgument, SkerryError } from '../../errors.js';
-import { callbackCheckMs, callbackGraceMs, pausedCallbacksCheckedMax } from '../../limits.js';
+import { callbackGraceMs, pausedCallbacksCheckedMax, transactionCheckMs } from '../../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import type { TransactionAttempt } from './raw_transaction.js';
 
@@ -120,7 +120,7 @@ export class RunningCallbacks {
       else this.#paused.delete(callback);
     };
     if (signal !== undefined) this.#signals.register(callback, signal);
-    this.#timer ??= this.#runtime.every(callbackCheckMs, () => this.#checkDeadlines());
+    this.#timer ??= this.#runtime.every(transactionCheckMs, () => this.#checkDeadlines());
   }
 
   #remove(frameName: string): void {

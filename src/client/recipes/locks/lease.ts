@@ -10,10 +10,10 @@ import {
   leaseEntriesMax,
   leaseHeldShare,
   leaseRenewalShare,
-  leaseTtlMsMax,
   leaseTtlMsMin,
   leaseUnconfirmedWritesMax,
   releaseTimeoutMs,
+  timeoutMsMax,
 } from '../../limits.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import { type Fingerprints, UnconfirmedWrites } from './unconfirmed_writes.js';
@@ -435,5 +435,5 @@ function earliest(readings: readonly ClockReading[]): ClockReading {
 
 /** @throws SkerryError INVALID_ARGUMENT */
 export function validateTtl(ttl: number): number {
-  return validateWholeNumber(ttl, 'ttl', leaseTtlMsMin, leaseTtlMsMax);
+  return validateWholeNumber(ttl, 'ttl', leaseTtlMsMin, timeoutMsMax);
 }

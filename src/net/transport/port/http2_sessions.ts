@@ -7,9 +7,10 @@ import {
   type ServerHttp2Stream,
   type Settings,
 } from 'node:http2';
+import { timerDelayMsMax } from '../../../base/limits.js';
 import type { MemoryAccount } from '../../../base/memory_account.js';
 import { realTimers } from '../../../base/real_time.js';
-import { flowControlWindowBytes, grpcTimeoutMsMax } from '../limits.js';
+import { receiveWindowBytes } from '../../rpc/limits.js';
 import type { ConnectionGuard } from './connection_guard.js';
 
 /** May add headers to a call before gRPC reads them. `settings` are those of the client's connection. */
@@ -48,8 +49,8 @@ export function tuneSessions(server: Server, tuning: SessionTuning): boolean {
     });
     http2Server.on('session', (session: ServerHttp2Session) => {
       guard.guardSession(session);
-      session.settings({ initialWindowSize: flowControlWindowBytes });
-      session.setLocalWindowSize(flowControlWindowBytes);
+      session.settings({ initialWindowSize: receiveWindowBytes });
+      session.setLocalWindowSize(receiveWindowBytes);
       boundCalls(session, incoming);
       onSession(session);
     });
@@ -125,9 +126,9 @@ function clampTimeout(headers: IncomingHttpHeaders, streamingPaths: ReadonlySet<
   const timeout = headers['grpc-timeout'];
   if (typeof timeout !== 'string') return;
   const timeoutMs = parseInt(timeout, 10) * (timeoutUnitsMs[timeout.slice(-1)] ?? 0);
-  if (!(timeoutMs > grpcTimeoutMsMax)) return;
+  if (!(timeoutMs > timerDelayMsMax)) return;
   if (streamingPaths.has(headers[':path'] ?? '')) delete headers['grpc-timeout'];
-  else headers['grpc-timeout'] = `${Math.floor(grpcTimeoutMsMax / 1000)}S`;
+  else headers['grpc-timeout'] = `${Math.floor(timerDelayMsMax / 1000)}S`;
 }
 
 /** A gRPC message starts with a flags byte and the length of its content. */

@@ -4,8 +4,8 @@ import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import { libraryRuntime } from '../../../base/node_runtime.js';
 import type { Runtime } from '../../../base/runtime.js';
+import { receiveWindowBytes } from '../../rpc/limits.js';
 import {
-  flowControlWindowBytes,
   httpCheckIntervalMs,
   httpRequestMsMax,
   httpSilentChecksBeforePing,
@@ -59,11 +59,11 @@ export function startHttpExchanges(
   );
   const http2 = createHttp2Server({
     ...resetLimits,
-    settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: flowControlWindowBytes },
+    settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: receiveWindowBytes },
   });
   http2.on('session', (session) => {
     guard.guardSession(session);
-    session.setLocalWindowSize(flowControlWindowBytes);
+    session.setLocalWindowSize(receiveWindowBytes);
     retireBeforeResetLimit(session, runtime);
   });
   // The connection's 'close' event follows and does the cleanup.

@@ -1,11 +1,11 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import { viewIdleMs } from '../../../../src/base/limits.js';
 import { connect, type Entry, type Kv, type Snapshot } from '../../../../src/client/index.js';
 import { assertMatch, assertThrows } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { mergeFirstTwo, split, until } from './support.js';
-import { readSnapshotIdleMs } from '../../../../src/base/limits.js';
 import { hasAllRounds, variants } from '../../../support/rounds.js';
 
 const accounts = Array.from({ length: 10 }, (_, i) => `account/${i}`);
@@ -155,7 +155,7 @@ if (hasAllRounds) {
     );
     const [, kept] = await world.resolve(Promise.all([crashing.snapshot(), kv.snapshot()]));
     runtime.kill();
-    await world.clock.advance(readSnapshotIdleMs + 5_000);
+    await world.clock.advance(viewIdleMs + 5_000);
     t.equal(openSnapshots(world), 3, 'one snapshot is left on each store');
     t.equal((await world.resolve(kept.get('shared'))).value, 1);
     await world.resolve(kv.close());

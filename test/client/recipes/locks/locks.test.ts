@@ -1,7 +1,7 @@
 import t from 'tap';
 import { connect, type Kv } from '../../../../src/client/kv/kv.js';
 import { KeyCodec, type Key } from '../../../../src/client/kv/key_codec.js';
-import { leaseEntriesMax, leaseTtlMsMax, lockWaitersMax } from '../../../../src/client/limits.js';
+import { leaseEntriesMax, lockWaitersMax, timeoutMsMax } from '../../../../src/client/limits.js';
 import { assertMatch, assertThrows } from '../../../support/assertions.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { errorOf } from '../../support/set_up.js';
@@ -106,7 +106,7 @@ await world.test(t, 'an abandoned call leaves no entries behind', async (t, kv) 
   const beforeMs = world.clock.nowMs;
   await using next = await kv.lock('given up');
   t.ok(next.token > lock.token && world.clock.nowMs - beforeMs < 1_000, 'the wait queue is empty');
-  for (const ttl of [999, leaseTtlMsMax + 1]) {
+  for (const ttl of [999, timeoutMsMax + 1]) {
     t.equal((await errorOf(kv.lock('x', { ttl }))).details['field'], 'ttl');
     t.equal((await errorOf(kv.lease({ ttl }))).details['field'], 'ttl');
   }
