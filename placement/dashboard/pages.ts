@@ -73,7 +73,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
   return {
     clusterId: member.state.clusterId,
     health: !isKnown ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
-    problems: issues.slice(0, problemsShownMax).map(({ text, command }) => ({ text, cure: command })),
+    problems: issues.slice(0, problemsShownMax).map(({ problem, command }) => ({ text: problem, cure: command })),
     problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
     warnings: warnings.slice(0, problemsShownMax).map(({ problem, command }) => ({ text: problem, cure: command })),
     findings: findSlowCauses(context).slice(0, problemsShownMax),

@@ -407,7 +407,7 @@ export class PlacementMember {
   #followMembers(): void {
     this.#peerAddresses.follow(this.#others());
     this.feed.membersChanged();
-    this.#work?.sessions.membersChanged();
+    this.#work?.sessions.topicChanged('members');
   }
 
   /**

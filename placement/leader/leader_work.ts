@@ -342,8 +342,8 @@ export class LeaderWork {
     if (changes.metadata.has(settingsKey)) this.#applySettings();
     this.monitor.stateChanged(changes);
     this.eventWatch.stateChanged(changes);
-    if (changes.access) this.sessions.accessChanged();
-    if (changes.clusterVersion) this.sessions.versionChanged();
+    if (changes.access) this.sessions.topicChanged('access');
+    if (changes.clusterVersion) this.sessions.topicChanged('version');
     if (changes.clusterVersion || changes.stores.size + changes.keyspaces.size > 0) this.sessions.rankingsChanged();
     for (const shardId of changes.targets) this.planner.shardChanged(shardId);
     for (const span of changes.ruleSpans) this.planner.rulesChanged(span);

@@ -36,23 +36,19 @@ export interface StoreSession {
   close(): void;
 }
 
+/** The parts of the state that a store receives whole: in its first frame, and after each change. */
+const topics = ['members', 'access', 'version', 'snapshotRate', 'rankings'] as const;
+type Topic = (typeof topics)[number];
+
 interface SessionState extends StoreSession {
   readonly sink: SessionSink;
   readonly queue: StoreCommand[];
   readonly dirtyStores: Set<number>;
-  /** True until the store has been sent the current list of placement members. */
-  membersDue: boolean;
-  /** True until the store has been sent the current access rules. */
-  accessDue: boolean;
-  /** True until the store has been sent the current cluster version. */
-  versionDue: boolean;
+  /** The topics whose current value the store has not been sent yet. */
+  readonly topicsDue: Set<Topic>;
   readonly acceptsPartialAllowances: boolean;
   /** The keyspaces whose current allowance the store has not been sent yet. */
   allowancesDue: Set<number> | 'all';
-  /** True until the store has been sent the current limit on snapshots. */
-  snapshotRateDue: boolean;
-  /** True until the store has been sent the current leader rankings. */
-  rankingsDue: boolean;
   /** The keys of the catalog rows that the store has not been sent yet. */
   catalogDue: Set<string> | 'all';
   /** The sequence of the last range delete that was audited, until the store has been sent it. */
@@ -125,13 +121,9 @@ export class StoreSessions {
       queue: [],
       // Include removed stores. This store may have missed their removal, and still have their addresses.
       dirtyStores: new Set(allocatedStoreIds(this.#state())),
-      membersDue: true,
-      accessDue: true,
-      versionDue: true,
+      topicsDue: new Set(topics),
       acceptsPartialAllowances: start.acceptsPartialAllowances === true,
       allowancesDue: 'all',
-      snapshotRateDue: true,
-      rankingsDue: true,
       catalogDue: this.#catalog.findMissing(start.catalogDigest),
       auditedDue: undefined,
       frameDue: false,
@@ -182,18 +174,8 @@ export class StoreSessions {
     this.#scheduleFlush();
   }
 
-  membersChanged(): void {
-    for (const session of this.#byStore.values()) session.membersDue = true;
-    this.#scheduleFlush();
-  }
-
-  accessChanged(): void {
-    for (const session of this.#byStore.values()) session.accessDue = true;
-    this.#scheduleFlush();
-  }
-
-  versionChanged(): void {
-    for (const session of this.#byStore.values()) session.versionDue = true;
+  topicChanged(topic: Topic): void {
+    for (const session of this.#byStore.values()) session.topicsDue.add(topic);
     this.#scheduleFlush();
   }
 
@@ -214,15 +196,12 @@ export class StoreSessions {
   rankingsChanged(): void {
     const before = this.#rankings;
     this.#rankings = buildLeaderRankings(this.#state());
-    if (isDeepStrictEqual(before, this.#rankings)) return;
-    for (const session of this.#byStore.values()) session.rankingsDue = true;
-    this.#scheduleFlush();
+    if (!isDeepStrictEqual(before, this.#rankings)) this.topicChanged('rankings');
   }
 
   setSnapshotRate(bytesPerSecond: number): void {
     this.#snapshotRate = bytesPerSecond;
-    for (const session of this.#byStore.values()) session.snapshotRateDue = true;
-    this.#scheduleFlush();
+    this.topicChanged('snapshotRate');
   }
 
   /** Passes the changes of the catalog on to the stores. */
@@ -274,12 +253,8 @@ export class StoreSessions {
       session.frameDue ||
       session.queue.length > 0 ||
       session.dirtyStores.size > 0 ||
-      session.membersDue ||
-      session.accessDue ||
-      session.versionDue ||
+      session.topicsDue.size > 0 ||
       isDue(session.allowancesDue) ||
-      session.snapshotRateDue ||
-      session.rankingsDue ||
       session.auditedDue !== undefined ||
       this.#isCatalogDue(session)
     );
@@ -295,20 +270,17 @@ export class StoreSessions {
       storeToWire(state.stores.get(id) ?? removedStore(id), state, null),
     );
     session.dirtyStores.clear();
-    const memberList = session.membersDue ? this.#memberList() : undefined;
-    session.membersDue = false;
-    const access = session.accessDue ? state.access.rules : undefined;
-    session.accessDue = false;
-    const clusterVersion = session.versionDue ? state.clusterVersion : undefined;
-    session.versionDue = false;
+    const { topicsDue } = session;
+    const memberList = topicsDue.has('members') ? this.#memberList() : undefined;
+    const access = topicsDue.has('access') ? state.access.rules : undefined;
+    const clusterVersion = topicsDue.has('version') ? state.clusterVersion : undefined;
     const allowances = isDue(session.allowancesDue)
       ? this.#allowances.forStore(session.storeId, session.allowancesDue)
       : undefined;
     if (allowances !== undefined) session.allowancesDue = new Set();
-    const snapshotBytesPerSecond = session.snapshotRateDue ? this.#snapshotRate : undefined;
-    session.snapshotRateDue = false;
-    const leaderRankings = session.rankingsDue ? (this.#rankings ??= buildLeaderRankings(state)) : undefined;
-    session.rankingsDue = false;
+    const snapshotBytesPerSecond = topicsDue.has('snapshotRate') ? this.#snapshotRate : undefined;
+    const leaderRankings = topicsDue.has('rankings') ? (this.#rankings ??= buildLeaderRankings(state)) : undefined;
+    topicsDue.clear();
     const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
     const auditedThrough = session.auditedDue;

@@ -6,7 +6,7 @@ import { computeZoneExcess } from './rules/fit.js';
 import { hasLeaderRules, leaderRank, selectBestRanked } from './rules/leader_rank.js';
 import type { PlacementRules } from './rules/placement_rules.js';
 import { computePenalty, locationClass } from './rules/refinements.js';
-import { finish, type Steps } from '../paced_work.js';
+import type { Steps } from '../paced_work.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 
@@ -44,12 +44,10 @@ interface Bin {
   leaders: number;
 }
 
-/** Returns the store ids of each shard, leader first, or null if there are fewer hosts than replicas. */
-export function placeInitially(options: InitialPlacement): number[][] | null {
-  return finish(placeInSteps(options));
-}
-
-/** Like placeInitially(), whose cost is the number of shards times the number of stores. */
+/**
+ * Returns the store ids of each shard, leader first, or null if there are fewer hosts than replicas. The cost
+ * is the number of shards times the number of stores.
+ */
 export function* placeInSteps(options: InitialPlacement): Steps<number[][] | null> {
   const { loads, shards, rules } = options;
   const replicaCount = rules.voters;

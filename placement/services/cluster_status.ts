@@ -24,13 +24,6 @@ import { findZoneWarnings } from './zone_warnings.js';
 import { findPolicyWarnings } from './policy_warnings.js';
 import { namePolicy } from '../planning/rules/shard_policy.js';
 
-/** A problem in the cluster. A drain is not a problem in itself, but its blocked shards are. */
-export interface HealthIssue {
-  readonly text: string;
-  /** A command that fixes the problem or shows more details. */
-  readonly command: string;
-}
-
 /** The sums over all shards that the status needs. */
 interface ShardCounts {
   readonly unhealthy: Readonly<UnhealthyShards>;
@@ -40,7 +33,8 @@ interface ShardCounts {
 /** The health of the cluster. `isKnown` is false while the leader lacks reports, or is still counting. */
 export interface HealthSummary extends UnhealthyShards {
   readonly isKnown: boolean;
-  readonly issues: readonly HealthIssue[];
+  /** The problems. A drain is not a problem in itself, but its blocked shards are. */
+  readonly issues: readonly HealthWarning[];
   /** The risks that do not make the cluster unhealthy. */
   readonly warnings: HealthWarning[];
   readonly mirrors: NamedMirror[];
@@ -64,7 +58,7 @@ export function clusterStatus(
     shardsWithoutLeader: withoutLeader,
     shardsUnderReplicated: underReplicated,
     operatorsRunning: work?.planner.table.size ?? 0,
-    findings: issues.map(({ text }) => text),
+    findings: issues.map(({ problem }) => problem),
     cures: issues.map(({ command }) => command),
     insecure: member.options.insecure ?? false,
     storesUnheard: !isKnown,
@@ -150,16 +144,16 @@ function findHealthIssues(
   work: LeaderWork | null,
   counts: UnhealthyShards,
   mirrors: readonly NamedMirror[],
-): HealthIssue[] {
+): HealthWarning[] {
   const { state } = member;
-  const found: HealthIssue[] = [
+  const found: HealthWarning[] = [
     ...findMemberIssues(member, work),
     ...findMissingStoreIssues(member, work),
     ...findSilentStoreIssues(member, work),
-    ...(work === null ? [] : findLinkIssues(work.view).map(({ problem, command }) => ({ text: problem, command }))),
+    ...(work === null ? [] : findLinkIssues(work.view)),
     ...findStoreIssues(member, work),
   ];
-  const add = (text: string, command: string): void => void found.push({ text, command });
+  const add = (problem: string, command: string): void => void found.push({ problem, command });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
     if (isBeingRestored(state.metadata, keyspace)) {
@@ -188,9 +182,13 @@ function findHealthIssues(
 }
 
 /** Names the first few shards whose replicas differ or whose changes are blocked, and counts the others. */
-function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked, table } }: LeaderWork): HealthIssue[] {
-  const found: HealthIssue[] = [];
-  const add = (text: string, command: string): void => void found.push({ text, command });
+function findShardIssues({
+  view,
+  scrubber: { inconsistent },
+  planner: { blocked, table },
+}: LeaderWork): HealthWarning[] {
+  const found: HealthWarning[] = [];
+  const add = (problem: string, command: string): void => void found.push({ problem, command });
   for (const verdict of takeListed(inconsistent.values()))
     add(differenceLine(verdict), `skerry shard verify ${verdict.shardId}`);
   if (inconsistent.size > listedIssuesMax) {
@@ -207,8 +205,7 @@ function findShardIssues({ view, scrubber: { inconsistent }, planner: { blocked,
     const more = plural(blocked.stuck.size - listedIssuesMax, 'more shard is', 'more shards are');
     add(`${more} waiting for repair`, 'skerry operator list');
   }
-  for (const { problem, command } of findHangingOperators(table, view.nowMs)) add(problem, command);
-  return found;
+  return [...found, ...findHangingOperators(table, view.nowMs)];
 }
 
 /** Also names the shard's range, if it is in one. */
@@ -229,25 +226,25 @@ function shards(count: number): string {
   return plural(count, 'shard has', 'shards have');
 }
 
-function expiry(server: string, expiresAtMs: number): HealthIssue {
+function expiry(server: string, expiresAtMs: number): HealthWarning {
   const at = new Date(expiresAtMs).toISOString();
-  return { text: `the certificate of ${server} expires at ${at}: renew it`, command: 'skerry cert --hosts HOSTS' };
+  return { problem: `the certificate of ${server} expires at ${at}: renew it`, command: 'skerry cert --hosts HOSTS' };
 }
 
 /** Finds issues of placement members. Without a leader, they reflect this member's view. */
-function findMemberIssues(member: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+function findMemberIssues(member: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   const { memberId, transport } = member.options;
-  const found: HealthIssue[] = [];
+  const found: HealthWarning[] = [];
   const start = 'skerry-placement --config placement.yaml';
   if (work === null)
-    found.push({ text: 'no placement leader is known, so store reports are unavailable', command: start });
-  if (member.state.clusterId === 0) found.push({ text: 'the cluster is not bootstrapped', command: start });
+    found.push({ problem: 'no placement leader is known, so store reports are unavailable', command: start });
+  if (member.state.clusterId === 0) found.push({ problem: 'the cluster is not bootstrapped', command: start });
   const expiresAtMs = member.options.certificateExpiresAtMs?.() ?? 0;
   if (expiresAtMs !== 0) found.push(expiry(`placement member ${memberId}`, expiresAtMs));
   for (const { memberId: id, address } of member.members()) {
     if (id === memberId || transport.isConnected(id)) continue;
     found.push({
-      text: `placement member ${id} at ${address} does not respond: start it again, or check the network`,
+      problem: `placement member ${id} at ${address} does not respond: start it again, or check the network`,
       command: start,
     });
   }
@@ -255,8 +252,8 @@ function findMemberIssues(member: PlacementMember, work: LeaderWork | null): Hea
 }
 
 /** Finds the signs of a placement service that has lost its data and started a new cluster. */
-function findMissingStoreIssues({ state, options }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
-  const found: HealthIssue[] = [];
+function findMissingStoreIssues({ state, options }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
+  const found: HealthWarning[] = [];
   const foreign = work?.foreignStores.list(options.runtime.nowMs()) ?? [];
   for (const clusterId of [...new Set(foreign.map((store) => store.clusterId))].slice(0, listedIssuesMax)) {
     const addresses = foreign.filter((store) => store.clusterId === clusterId).map(({ address }) => address);
@@ -264,24 +261,25 @@ function findMissingStoreIssues({ state, options }: PlacementMember, work: Leade
     const problem =
       `stores of cluster ${clusterId} (${named}) are calling ` + `this placement service of cluster ${state.clusterId}`;
     found.push({
-      text: `${problem}: correct their configuration or, if placement lost its data, stop it and recover it`,
+      problem: `${problem}: correct their configuration or, if placement lost its data, stop it and recover it`,
       command: `skerry recover placement plan --config placement.yaml --stores ${named}`,
     });
   }
   if (state.clusterId !== 0 && [...state.stores.all()].every((store) => store.state === 'tombstone')) {
-    found.push({ text: 'the cluster has no stores', command: 'skerry-store --config store.yaml' });
+    found.push({ problem: 'the cluster has no stores', command: 'skerry-store --config store.yaml' });
   }
   return found;
 }
 
 /** Finds the stores that do not report. They come first, because they cause issues of other stores. */
-function findSilentStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+function findSilentStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   if (work === null) return [];
   const { view } = work;
-  const found: HealthIssue[] = [];
+  const found: HealthWarning[] = [];
   for (const { storeId, address, state: phase } of state.stores.all()) {
     if (phase === 'tombstone') continue;
-    const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
+    const add = (text: string, command: string): void =>
+      void found.push({ problem: `store ${storeId} ${text}`, command });
     // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
     const isEmptyAndLeaving = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
     if (!isEmptyAndLeaving && view.isWarmedUp() && !view.isReachable(storeId)) {
@@ -306,13 +304,14 @@ function findSilentStoreIssues({ state }: PlacementMember, work: LeaderWork | nu
   return found;
 }
 
-function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   if (work === null) return [];
   const { view } = work;
-  const found: HealthIssue[] = [];
+  const found: HealthWarning[] = [];
   const stores = state.stores.withoutTombstones();
   for (const { storeId, state: phase } of stores) {
-    const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
+    const add = (text: string, command: string): void =>
+      void found.push({ problem: `store ${storeId} ${text}`, command });
     const report = view.report(storeId);
     if (report === undefined) continue;
     // A store that was lost and replaced never updates its last report, and has nothing left to repair.
@@ -355,27 +354,30 @@ function findClockIssues(
   storeId: number,
   { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport,
   hasMajority: boolean,
-): HealthIssue[] {
-  const found: HealthIssue[] = [];
+): HealthWarning[] {
+  const found: HealthWarning[] = [];
   const seconds = (ms: number): number => Math.round(Math.abs(ms) / 1_000);
   if (jumpMs !== 0) {
     const jump = `the wall clock of store ${storeId} jumped ${seconds(jumpMs)} s ${jumpMs > 0 ? 'forward' : 'back'}`;
-    const text = `${jump} and is not trusted: correct it, or accept it if the new time is correct`;
-    found.push({ text, command: 'skerry cluster repair-time --accept-clocks' });
+    const problem = `${jump} and is not trusted: correct it, or accept it if the new time is correct`;
+    found.push({ problem, command: 'skerry cluster repair-time --accept-clocks' });
   }
   if (unverified && !hasMajority) {
-    const text = `store ${storeId} rejects writes with an expiry until it is connected to a majority of the stores`;
-    found.push({ text, command: 'skerry store list' });
+    const problem = `store ${storeId} rejects writes with an expiry until it is connected to a majority of the stores`;
+    found.push({ problem, command: 'skerry store list' });
   } else if (unverified) {
     const problem =
       `store ${storeId} rejects writes with an expiry ` + 'because no majority of the stores agrees on the time';
-    found.push({ text: `${problem}: correct their clocks, or start the missing stores`, command: 'skerry store list' });
+    found.push({
+      problem: `${problem}: correct their clocks, or start the missing stores`,
+      command: 'skerry store list',
+    });
   }
   if (shardsAhead > 0) {
     const count = plural(shardsAhead, 'shard');
-    const text =
+    const problem =
       `store ${storeId} leads ${count} whose time is up ` + `to ${seconds(leadMsMax)} s ahead of the cluster time`;
-    found.push({ text, command: 'skerry cluster repair-time' });
+    found.push({ problem, command: 'skerry cluster repair-time' });
   }
   return found;
 }

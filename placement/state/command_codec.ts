@@ -75,14 +75,10 @@ function frame(head: object, parts: readonly Uint8Array[]): Buffer {
 
 function planToShard(plan: ShardPlan): Shard {
   return {
-    shardId: 0,
-    keyspaceId: 0,
-    partitioning: 0,
+    ...Shard.create(),
     startKey: plan.startKey,
     endKey: plan.endKey,
-    epoch: undefined,
     replicas: plan.storeIds.map((storeId) => ({ replicaId: 0, storeId, role: ReplicaRole.VOTER })),
-    merge: undefined,
   };
 }
 

@@ -69,9 +69,9 @@ export function isFrozen({ role, isPartlyWritable }: KeyspaceMirror): boolean {
   return role === MirrorRole.FROZEN || role === MirrorRole.ADOPTING || isPartlyWritable;
 }
 
-export function findFrozenIssues(mirrors: readonly NamedMirror[]): { text: string; command: string }[] {
+export function findFrozenIssues(mirrors: readonly NamedMirror[]): HealthWarning[] {
   return mirrors.filter(isFrozen).map(({ keyspace, role, peer }) => ({
-    text:
+    problem:
       role === MirrorRole.FROZEN
         ? `keyspace ${keyspace} rejects writes until its switchover to ${describePeer(peer)} has finished: ` +
           'if `skerry mirror promote` was interrupted, repeat it there'

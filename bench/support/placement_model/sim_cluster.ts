@@ -1,3 +1,5 @@
+import { finish } from '../../../placement/paced_work.js';
+import { placeInSteps } from '../../../placement/planning/initial_placement.js';
 import { assert, must } from '../../../src/base/assert.js';
 import { hashSplitKeys } from '../../../src/model/encoded_key.js';
 import { silentLogger } from '../../../src/base/logger.js';
@@ -12,7 +14,6 @@ import {
   StoreReport,
 } from '../../../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
-import { placeInitially } from '../../../placement/planning/initial_placement.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import {
   type MoveLimits,
@@ -25,7 +26,6 @@ import { Planner } from '../../../placement/planning/planner.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
-import { finish } from '../../../placement/paced_work.js';
 import { failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
 import { type Copy, advanceCopies } from './sim_copies.js';
 import { fromKey, SimTraffic, toKey } from './sim_traffic.js';
@@ -160,7 +160,7 @@ export class SimCluster {
   createKeyspace(shards: number, replicas: number | PlacementRules = 3, profile: ShardProfile = {}): number {
     const loads = [...storeLoads(this.view, this.planner.table).values()];
     const rules = typeof replicas === 'number' ? plainRules(replicas) : replicas;
-    const placed = must(placeInitially({ seed: 'sim', shards, rules, loads }), 'enough stores');
+    const placed = must(finish(placeInSteps({ seed: 'sim', shards, rules, loads })), 'enough stores');
     const keyspaceId = this.createPlacedKeyspace(placed, profile);
     if (typeof replicas !== 'number') this.apply({ kind: 'setKeyspaceRules', keyspaceId, rules });
     return keyspaceId;

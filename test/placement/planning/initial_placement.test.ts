@@ -1,6 +1,7 @@
 import t from 'tap';
+import { finish } from '../../../placement/paced_work.js';
+import { placeInSteps } from '../../../placement/planning/initial_placement.js';
 import { distinctHosts, distinctValues, largestShare } from '../../../placement/planning/isolation.js';
-import { placeInitially } from '../../../placement/planning/initial_placement.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import type { StoreLoad } from '../../../placement/view/store_loads.js';
 
@@ -88,7 +89,7 @@ const cases: readonly Case[] = [
 for (const { name, stores, shards, replicaCount = 3, spread = 1, zones = 0, perZone = replicaCount } of cases) {
   t.test(`${name}: replicas and initial leaders are balanced, and hosts are distinct`, async (t) => {
     const loads = loadsOf(stores);
-    const placed = placeInitially({ seed: name, shards, rules: plainRules(replicaCount), loads });
+    const placed = finish(placeInSteps({ seed: name, shards, rules: plainRules(replicaCount), loads }));
     if (placed === null) throw new Error('too few hosts');
     t.equal(placed.length, shards);
     const records = placed.map((ids) => ids.flatMap((id) => loads[id - 1]?.store ?? []));
@@ -117,13 +118,13 @@ for (const { name, stores, shards, replicaCount = 3, spread = 1, zones = 0, perZ
 
 t.test('fails if there are fewer hosts than replicas', async (t) => {
   const twoHosts = ['a', 'a', 'b'].map((host) => ({ labels: { host } }));
-  t.equal(placeInitially({ seed: '', shards: 1, rules: plainRules(3), loads: loadsOf(twoHosts) }), null);
-  t.equal(placeInitially({ seed: '', shards: 1, rules: plainRules(1), loads: [] }), null);
+  t.equal(finish(placeInSteps({ seed: '', shards: 1, rules: plainRules(3), loads: loadsOf(twoHosts) })), null);
+  t.equal(finish(placeInSteps({ seed: '', shards: 1, rules: plainRules(1), loads: [] })), null);
 });
 
 t.test('placement is deterministic for the same keyspace and stores', async (t) => {
   const place = (seed: string): unknown =>
-    placeInitially({ seed, shards: 64, rules: plainRules(3), loads: loadsOf(same(5)) });
+    finish(placeInSteps({ seed, shards: 64, rules: plainRules(3), loads: loadsOf(same(5)) }));
   t.strictSame(place('a'), place('a'));
   t.strictNotSame(place('a'), place('b'), 'and another one differently');
 });
@@ -131,7 +132,7 @@ t.test('placement is deterministic for the same keyspace and stores', async (t) 
 t.test('single-shard keyspaces do not all have their leader on one store', async (t) => {
   const loads = loadsOf(same(3));
   const leaders = Array.from({ length: 9 }, (_, i) => {
-    const placed = placeInitially({ seed: `ks-${i}`, shards: 1, rules: plainRules(3), loads });
+    const placed = finish(placeInSteps({ seed: `ks-${i}`, shards: 1, rules: plainRules(3), loads }));
     const first = placed?.[0]?.[0] ?? 0;
     const load = loads[first - 1];
     if (load !== undefined) load.leaders++;
