@@ -1,4 +1,5 @@
-import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
+import { PeriodicTask } from '../../src/base/periodic_task.js';
+import type { Runtime } from '../../src/base/runtime.js';
 import type { MemberAddress, MemberList } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { removalCheckMs } from '../limits.js';
@@ -34,30 +35,26 @@ export interface RemovalWatchOptions {
  */
 export class RemovalWatch {
   readonly #options: RemovalWatchOptions;
-  readonly #timer: TimerHandle;
-  #isQuerying = false;
+  readonly #checks: PeriodicTask;
   #isStopped = false;
 
   constructor(options: RemovalWatchOptions) {
     this.#options = options;
-    this.#timer = options.runtime.every(removalCheckMs, () => this.#check());
+    this.#checks = new PeriodicTask(options.runtime, removalCheckMs, () => this.#check());
   }
 
   close(): void {
     this.#isStopped = true;
-    this.#timer.cancel();
+    void this.#checks.stop();
   }
 
-  #check(): void {
+  async #check(): Promise<void> {
     const { members, mayBeRemoved } = this.#options;
-    if (this.#isQuerying || !mayBeRemoved()) return;
-    this.#isQuerying = true;
-    void Promise.all(members().map((m) => this.#reportsRemoval(m.memberId))).then((responses) => {
-      this.#isQuerying = false;
-      if (this.#isStopped || !responses.includes(true)) return;
-      this.close();
-      this.#options.removed();
-    });
+    if (!mayBeRemoved()) return;
+    const responses = await Promise.all(members().map((m) => this.#reportsRemoval(m.memberId)));
+    if (this.#isStopped || !responses.includes(true)) return;
+    this.close();
+    this.#options.removed();
   }
 
   async #reportsRemoval(memberId: number): Promise<boolean> {

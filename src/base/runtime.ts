@@ -43,6 +43,20 @@ export function sleep(runtime: Runtime, delayMs: number): Promise<void> {
   return new Promise((resolve) => void runtime.after(delayMs, resolve));
 }
 
+/** Waits, and resolves with false as soon as the signal is aborted. */
+export function pause(runtime: Runtime, delayMs: number, signal?: AbortSignal): Promise<boolean> {
+  if (signal?.aborted === true) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      timer.cancel();
+      signal?.removeEventListener('abort', finish);
+      resolve(signal?.aborted !== true);
+    };
+    const timer = runtime.after(delayMs, finish);
+    signal?.addEventListener('abort', finish);
+  });
+}
+
 /** Resolves with the result of `work`, or with null if that takes longer than `limitMs`. */
 export function within<T>(runtime: Runtime, limitMs: number, work: Promise<T>): Promise<T | null> {
   return new Promise((resolve, reject) => {

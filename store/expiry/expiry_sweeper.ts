@@ -1,5 +1,6 @@
 import { scanBytesMax } from '../../src/base/limits.js';
-import { type TimerHandle, sleep } from '../../src/base/runtime.js';
+import { PeriodicTask } from '../../src/base/periodic_task.js';
+import { sleep } from '../../src/base/runtime.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
 import type { EngineBatch } from '../../src/storage/engine.js';
 import {
@@ -70,8 +71,8 @@ export class ExpirySweeper {
   readonly #options: ExpirySweeperOptions;
   /** The number of entries removed from shards that this store leads. */
   removed = 0;
-  #timer: TimerHandle | null = null;
-  #round: Promise<void> | null = null;
+  #rounds: PeriodicTask | null = null;
+  #isStopped = false;
 
   constructor(options: ExpirySweeperOptions) {
     this.#options = options;
@@ -79,29 +80,24 @@ export class ExpirySweeper {
 
   start(): void {
     const { runtime, replicas, logger } = this.#options;
-    this.#timer = runtime.every(expiryCheckMs, () => {
+    this.#rounds = new PeriodicTask(runtime, expiryCheckMs, async () => {
       const from = replicas.ttlIndex.earliestSecond;
-      if (this.#round !== null || from === Infinity) return;
+      if (from === Infinity) return;
       const nowSecond = this.#nowSecond();
       if (from > nowSecond) return;
       replicas.ttlIndex.earliestSecond = Infinity;
-      this.#round = this.#sweep(from, nowSecond)
-        .catch((error: unknown) => {
-          replicas.ttlIndex.scanFrom(from);
-          if (this.#timer !== null) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
-        })
-        .finally(() => {
-          this.#round = null;
-          replicas.ttlIndex.writtenRowsMax = Infinity;
-        });
+      await this.#sweep(from, nowSecond).catch((error: unknown) => {
+        replicas.ttlIndex.scanFrom(from);
+        if (!this.#isStopped) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
+      });
+      replicas.ttlIndex.writtenRowsMax = Infinity;
     });
   }
 
   /** Resolves when the sweeper no longer uses the engine. */
   async stop(): Promise<void> {
-    this.#timer?.cancel();
-    this.#timer = null;
-    await this.#round;
+    this.#isStopped = true;
+    await this.#rounds?.stop();
   }
 
   /** The cluster time, or the time of a shard that is ahead of it. */
@@ -119,7 +115,7 @@ export class ExpirySweeper {
     const limits = { limit: expiryPageRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0 };
     const hasDamage = [...replicas.machines()].some(({ isDamaged }) => isDamaged);
     const roundBeganMs = runtime.nowMs();
-    for (let next: Buffer | null = start; next !== null && this.#timer !== null;) {
+    for (let next: Buffer | null = start; next !== null && !this.#isStopped;) {
       const beganMs = runtime.nowMs();
       const { writtenRows } = replicas.ttlIndex;
       const page = await replicas.engine.scan({ start: next, end, ...limits, reverse: false });

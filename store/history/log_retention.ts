@@ -1,5 +1,5 @@
 import { historyStepMs } from '../../src/base/limits.js';
-import type { TimerHandle } from '../../src/base/runtime.js';
+import { PeriodicTask } from '../../src/base/periodic_task.js';
 import { isCorruptionError } from '../../src/storage/engine.js';
 import type { RowRange } from '../../src/storage/keys.js';
 import type { ChangeLogUse } from '../../src/gen/skerry/v1/activity.js';
@@ -39,8 +39,8 @@ export class LogRetention {
   readonly #replicas: Replicas;
   readonly #keyspaces = new Map<number, KeyspaceLog>();
   readonly #proposing = new Set<number>();
-  #timer: TimerHandle | null = null;
-  #round: Promise<void> | null = null;
+  #rounds: PeriodicTask | null = null;
+  #isStopped = false;
 
   constructor(parts: Pick<StoreParts, 'runtime' | 'logger'>, replicas: Replicas) {
     this.#parts = parts;
@@ -86,22 +86,19 @@ export class LogRetention {
 
   start(): void {
     const { runtime, logger } = this.#parts;
-    this.#timer = runtime.every(retentionCheckMs, () => {
-      if (this.#keyspaces.size === 0 || this.#round !== null) return;
+    this.#rounds = new PeriodicTask(runtime, retentionCheckMs, async () => {
+      if (this.#keyspaces.size === 0) return;
       this.#proposeDue();
-      this.#round = this.#collect()
-        .catch((error: unknown) => {
-          if (this.#timer !== null) logger.warn({ err: error }, 'cannot trim the change log; retrying');
-        })
-        .finally(() => (this.#round = null));
+      await this.#collect().catch((error: unknown) => {
+        if (!this.#isStopped) logger.warn({ err: error }, 'cannot trim the change log; retrying');
+      });
     });
   }
 
   /** Resolves when the engine is no longer in use. */
   async stop(): Promise<void> {
-    this.#timer?.cancel();
-    this.#timer = null;
-    await this.#round;
+    this.#isStopped = true;
+    await this.#rounds?.stop();
   }
 
   #register(keyspaceId: number, shardId: number): void {
@@ -131,7 +128,7 @@ export class LogRetention {
   async #collect(): Promise<void> {
     const { engine } = this.#replicas;
     for (const [keyspaceId, log] of this.#keyspaces) {
-      for (let isDone = false; !isDone && this.#timer !== null;) {
+      for (let isDone = false; !isDone && !this.#isStopped;) {
         // The decision and its batch must not be separated by an await, or a stream could come into use.
         const ranges = this.#takeUnused(keyspaceId, log);
         isDone = ranges.length < trimsPerBatchMax;

@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib';
+import { pause } from '../../src/base/runtime.js';
 import { continueCrc32 } from '../../src/consensus/log/crc32.js';
 import { scrubBytesPerSecondMin } from '../../src/base/limits.js';
 import { type EngineView, isCorruptionError } from '../../src/storage/engine.js';
@@ -49,10 +50,9 @@ interface ChecksumsOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logg
 export class Checksums {
   readonly #options: ChecksumsOptions;
   readonly #running = new Set<Promise<void>>();
-  readonly #wakers = new Set<() => void>();
+  readonly #stopping = new AbortController();
   /** Time on the monotonic clock at which the rate allows the next page. */
   #paidUntilMs = 0;
-  #stopped = false;
   #finished = 0;
   #failed = 0;
   #bytesRead = 0;
@@ -67,7 +67,7 @@ export class Checksums {
 
   /** Called while the command's batch is being built: the view opened here shows the state before it. */
   take(request: ChecksumRequest): void {
-    if (this.#stopped) return;
+    if (this.#stopping.signal.aborted) return;
     if (request.changes === null) {
       this.#fail(request, 'the replica was restored from a snapshot during the request');
     } else if (this.#running.size >= checksumsInFlightMax) {
@@ -82,8 +82,7 @@ export class Checksums {
 
   /** Cancels the running checksums; resolves when all views are closed. */
   async stop(): Promise<void> {
-    this.#stopped = true;
-    for (const wake of this.#wakers) wake();
+    this.#stopping.abort();
     await Promise.all(this.#running);
   }
 
@@ -99,13 +98,14 @@ export class Checksums {
           throw new Error(`the engine is at index ${found}, the replica was at ${changes.baseIndex}`);
         const sum = await sumShard(view, request, changes, (bytes) => this.#throttle(bytes, bytesPerSecond));
         this.#finished++;
-        if (!this.#stopped) this.#options.report({ checkId, shardId, replicaId, index, ...sum, failure: '' });
+        if (!this.#stopping.signal.aborted)
+          this.#options.report({ checkId, shardId, replicaId, index, ...sum, failure: '' });
       } finally {
         await view.close();
       }
     } catch (error) {
       // A failure of the whole engine reaches the store through the engine's own failure callback.
-      if (!this.#stopped) this.#fail(request, errorMessage(error));
+      if (!this.#stopping.signal.aborted) this.#fail(request, errorMessage(error));
       if (isCorruptionError(error)) this.#options.onCorruption(shardId, replicaId);
     }
   }
@@ -117,16 +117,7 @@ export class Checksums {
     const costMs = (bytes * 1_000) / Math.max(bytesPerSecond, scrubBytesPerSecondMin);
     this.#paidUntilMs = Math.max(this.#paidUntilMs, runtime.nowMs()) + costMs;
     const delayMs = this.#paidUntilMs - runtime.nowMs();
-    await new Promise<void>((resolve) => {
-      const wake = (): void => {
-        timer.cancel();
-        this.#wakers.delete(wake);
-        resolve();
-      };
-      const timer = runtime.after(delayMs, wake);
-      this.#wakers.add(wake);
-    });
-    if (this.#stopped) throw new Error('the store is stopping');
+    if (!(await pause(runtime, delayMs, this.#stopping.signal))) throw new Error('the store is stopping');
   }
 
   #fail({ checkId, shard, replicaId, index }: ChecksumRequest, failure: string): void {

@@ -1,5 +1,6 @@
 import { once, setMaxListeners } from 'node:events';
 import { backoffMs } from '../../base/backoff.js';
+import { pause } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
@@ -11,7 +12,6 @@ import { isDropped } from './copy_keyspace.js';
 import { selectKeyspaces } from './create_backup.js';
 import { archiveRetryMsMax, requestTimeoutMs } from './limits.js';
 import type { Cut, Manifest } from './manifest.js';
-import { pause } from './pause.js';
 import { SegmentWriter } from './segment_writer.js';
 
 export interface ArchiverOptions {

@@ -1,5 +1,6 @@
+import { PeriodicTask } from '../../base/periodic_task.js';
 import { inRange } from '../../model/encoded_key.js';
-import type { Runtime, TimerHandle } from '../../base/runtime.js';
+import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceHistory, LoggedChange } from '../../client/index.js';
@@ -45,23 +46,18 @@ export class LogHold {
   readonly after: number;
   readonly #history: KeyspaceHistory;
   readonly #id: string;
-  readonly #timer: TimerHandle;
-  #renewing: Promise<void> | null = null;
+  readonly #renewals: PeriodicTask;
 
   private constructor(history: KeyspaceHistory, id: string, after: number, options: HoldOptions) {
     this.#history = history;
     this.#id = id;
     this.after = after;
-    this.#timer = options.runtime.every(holdRenewalMs, () => {
+    this.#renewals = new PeriodicTask(options.runtime, holdRenewalMs, () =>
       // A failed renewal is not fatal. If the hold expires, reading the log fails.
-      this.#renewing ??= history
+      history
         .hold({ id, ttlMs: holdTtlMs }, timeout)
-        .then(
-          () => undefined,
-          (error: unknown) => options.warn(`could not renew the hold on the change log: ${errorMessage(error)}`),
-        )
-        .finally(() => (this.#renewing = null));
-    });
+        .catch((error: unknown) => options.warn(`could not renew the hold on the change log: ${errorMessage(error)}`)),
+    );
   }
 
   /** Returns null if the cluster's version has no change log. */
@@ -75,8 +71,7 @@ export class LogHold {
   }
 
   async release(): Promise<void> {
-    this.#timer.cancel();
-    await this.#renewing;
+    await this.#renewals.stop();
     await this.#history.release(this.#id, timeout);
   }
 }

@@ -1,4 +1,5 @@
-import { type Runtime, sleep } from '../../base/runtime.js';
+import { PeriodicTask } from '../../base/periodic_task.js';
+import { pause, type Runtime, sleep } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError, type AdminClient } from '../../client/index.js';
 import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
@@ -25,7 +26,6 @@ import {
   type NamedManifest,
   type SavedKeyspace,
 } from './manifest.js';
-import { pause } from './pause.js';
 import { applyRetention, planRetention, type RetentionJob, type RetentionPolicy } from './retention.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
 import { StoredChunks } from './stored_chunks.js';
@@ -108,7 +108,12 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     await removeManifest(target, name, true);
     throw backupInProgress(other);
   }
-  const checkpoint = new CheckpointWriter(runtime, writeCheckpoint, options.warn);
+  const checkpoint = new PeriodicTask(runtime, checkpointIntervalMs, () =>
+    // The next interval repeats a failed write. A backup is complete without its checkpoints.
+    writeCheckpoint().catch((error: unknown) =>
+      options.warn(`could not save the backup's checkpoint: ${errorMessage(error)}`),
+    ),
+  );
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
   const { has, keep } = chunks;
   try {
@@ -332,24 +337,4 @@ async function readCheckpoint(target: BackupTarget, name: string): Promise<Manif
 function backupInProgress(name: string): BackupError {
   const remedy = 'wait until it has finished or has been inactive for a minute';
   return new BackupError('RUNNING', `backup ${name} is in progress at this location: ${remedy}`);
-}
-
-/** Periodically saves the checkpoint of a running backup. */
-class CheckpointWriter {
-  readonly #timer: { cancel(): void };
-  #writing = Promise.resolve();
-
-  constructor(runtime: Runtime, write: () => Promise<void>, warn: CreateOptions['warn']) {
-    this.#timer = runtime.every(checkpointIntervalMs, () => {
-      // The next interval repeats a failed write. A backup is complete without its checkpoints.
-      this.#writing = this.#writing
-        .then(write)
-        .catch((error: unknown) => warn(`could not save the backup's checkpoint: ${errorMessage(error)}`));
-    });
-  }
-
-  async stop(): Promise<void> {
-    this.#timer.cancel();
-    await this.#writing;
-  }
 }

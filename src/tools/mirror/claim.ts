@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.js';
-import type { TimerHandle } from '../../base/runtime.js';
+import { PeriodicTask } from '../../base/periodic_task.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import { firstShard, type MirrorState } from '../../client/core/history/mirror_access.js';
@@ -31,8 +31,7 @@ export class KeyspaceClaim {
   /** Each commit gets a higher revision than this, so that snapshots see the commits in their order. */
   #lastRevision: number;
   readonly #ended = new AbortController();
-  readonly #timer: TimerHandle;
-  #isRenewing = false;
+  readonly #renewals: PeriodicTask;
 
   private constructor(client: KeyspaceClient, id: MirrorClaim, found: MirrorState) {
     this.client = client;
@@ -42,7 +41,7 @@ export class KeyspaceClaim {
     // Publishing replaces the evidence of damage in every shard, so the record must carry it.
     this.#record = { ...(found.record ?? MirrorRecord.create()), isDamaged: found.hasRecoveredShard };
     this.#estimatedAtMs = client.runtime.nowMs() - found.recordAgeMs;
-    this.#timer = client.runtime.every(heartbeatMs, () => this.#renew());
+    this.#renewals = new PeriodicTask(client.runtime, heartbeatMs, () => this.#renew());
   }
 
   /** @throws SkerryError with the reason MIRROR_FENCED if a higher claim was taken since `seen` was read */
@@ -95,7 +94,7 @@ export class KeyspaceClaim {
 
   /** Ends the claim, and makes its running requests fail. */
   end(reason?: unknown): void {
-    this.#timer.cancel();
+    void this.#renewals.stop();
     this.#ended.abort(reason);
   }
 
@@ -132,13 +131,10 @@ export class KeyspaceClaim {
   }
 
   /** The claim is renewed in one shard, so that the others can hibernate. */
-  #renew(): void {
-    if (this.#isRenewing) return;
-    this.#isRenewing = true;
-    this.client.mirror
+  async #renew(): Promise<void> {
+    await this.client.mirror
       .command({ claim: this.id }, { timeoutMs: requestTimeoutMs, signal: this.signal }, firstShard)
       // Any other failure also fails the holder's next write, which reports it.
-      .catch((error: unknown) => (hasReason(error, fencedReason) ? this.end(error) : undefined))
-      .finally(() => (this.#isRenewing = false));
+      .catch((error: unknown) => (hasReason(error, fencedReason) ? this.end(error) : undefined));
   }
 }

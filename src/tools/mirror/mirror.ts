@@ -1,4 +1,5 @@
 import { backoffMs } from '../../base/backoff.js';
+import { pause } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
@@ -8,7 +9,6 @@ import { compareClaims, compareRecords, describePeer, fencedReason, isStandby } 
 import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { LogHold } from '../backup/change_log.js';
 import { isDropped } from '../backup/copy_keyspace.js';
-import { pause } from '../backup/pause.js';
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { copySource, newCopyRecord } from './copy_source.js';
