@@ -12,6 +12,7 @@ import { DirectoryFault } from '../src/model/only_copy.js';
 import { describeMigrationNeeded, needsMigration } from '../src/compat/directories.js';
 import { type DirectoryLock, lockStoreDirectory } from '../src/base/locks/directory_lock.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
+import { parseJson } from '../src/model/text_form/literals.js';
 import { type BindingName, bindingNames } from '../src/storage/rocksdb/load_binding.js';
 import { StoreDirectoryError } from './directory_errors.js';
 
@@ -171,18 +172,13 @@ export function readStoreIdentity(path: string): StoreIdentity | null {
 }
 
 function parseIdentity(text: string): StoreIdentity | null {
-  try {
-    const parsed = JSON.parse(text) as Partial<StoreIdentity>;
-    const { formatVersion, clusterId, storeId, directoryId, incarnation, engineBinding, clusterVersion } = parsed;
-    const { active, required } = clusterVersion ?? initialClusterVersion;
-    const numbers = [formatVersion, clusterId, storeId, incarnation, active, required];
-    if (!numbers.every((n) => Number.isSafeInteger(n)) || typeof directoryId !== 'string') return null;
-    const version = clusterVersion === undefined ? {} : { clusterVersion };
-    const identity = { formatVersion, clusterId, storeId, directoryId, incarnation, ...version } as StoreIdentity;
-    if (engineBinding === undefined) return identity;
-    return bindingNames.includes(engineBinding) ? { ...identity, engineBinding } : null;
-  } catch {
-    // The file is not JSON. The caller reports it as corrupt.
-    return null;
-  }
+  const parsed = (parseJson(text) ?? {}) as Partial<StoreIdentity>;
+  const { formatVersion, clusterId, storeId, directoryId, incarnation, engineBinding, clusterVersion } = parsed;
+  const { active, required } = clusterVersion ?? initialClusterVersion;
+  const numbers = [formatVersion, clusterId, storeId, incarnation, active, required];
+  if (!numbers.every((n) => Number.isSafeInteger(n)) || typeof directoryId !== 'string') return null;
+  const version = clusterVersion === undefined ? {} : { clusterVersion };
+  const identity = { formatVersion, clusterId, storeId, directoryId, incarnation, ...version } as StoreIdentity;
+  if (engineBinding === undefined) return identity;
+  return bindingNames.includes(engineBinding) ? { ...identity, engineBinding } : null;
 }

@@ -1,3 +1,4 @@
+import { noKey } from '../../src/model/encoded_key.js';
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/model/dashboard_responses.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
@@ -97,8 +98,6 @@ function* buildHeatMap(
     hottest: hottest.map(({ shard }) => buildShardRow(view, findLoad, shard)),
   };
 }
-
-const noKey = Buffer.alloc(0);
 
 /** Inserts an item into a bounded list that is sorted in descending order. */
 function keepLargest<T extends { readonly value: number }>(list: T[], item: T): void {

@@ -7,6 +7,7 @@ import { describeMigrationNeeded, needsMigration } from '../../src/compat/direct
 import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
 import { hasCode } from '../../src/base/thrown.js';
 import { syncDirectory } from '../../src/base/file_calls.js';
+import { parseJson } from '../../src/model/text_form/literals.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
 
@@ -156,15 +157,6 @@ export async function loadIdentity(directory: string): Promise<MemberIdentity | 
   if (parsed.success) return parsed.data;
   if (needsMigration('placement', parseJson(text))) throw new MemberDirectoryError(describeMigrationNeeded(directory));
   throw new MemberDirectoryError(`${path} is not a placement member identity file that this version can read`);
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    // The text is not JSON. The schema check reports the error.
-    return null;
-  }
 }
 
 /** Resolves after the identity is durable. */

@@ -1,3 +1,4 @@
+import { appendTo } from '../../src/base/maps.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { balanceResumeMs, shardsCreatingMax, shardsPerCreateMax, commandResendMs } from '../limits.js';
@@ -131,9 +132,7 @@ export class KeyspaceProgress {
       if (shard.epoch.confVer !== 1 || shard.epoch.version !== 1) continue;
       for (const { storeId } of shard.replicas) {
         if (onlyStoreId !== null && storeId !== onlyStoreId) continue;
-        const list = byStore.get(storeId);
-        if (list === undefined) byStore.set(storeId, [shard]);
-        else list.push(shard);
+        appendTo(byStore, storeId, shard);
       }
     }
     for (const [storeId, list] of byStore) {

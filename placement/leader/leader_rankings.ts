@@ -1,3 +1,4 @@
+import { getOrInsert } from '../../src/base/maps.js';
 import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
 import { encodeRankedSpans } from '../../src/model/ranked_spans.js';
 import type { LeaderRanking, LeaderRankings, RangeRankings } from '../../src/gen/skerry/v1/placement.js';
@@ -19,14 +20,13 @@ export function buildLeaderRankings(state: ClusterState): LeaderRankings | undef
   for (const keyspace of state.keyspaces.all()) {
     const { keyspaceId, rules } = keyspace;
     if (keyspace.ranges?.rules.some(({ leaderOn, neverLead }) => (leaderOn ?? neverLead) !== undefined) === true) {
-      const { distinct, spans } = divideByLeaderRules(resolvePolicy(keyspace));
+      const policy = resolvePolicy(keyspace);
+      const { distinct, spans } = getOrInsert(leaderSpans, policy, () => divideByLeaderRules(policy));
       ranges.push({ keyspaceId, rankings: distinct.map((one) => rankStores(one, stores)), spans });
     }
     if (rules === undefined || !hasLeaderRules(rules)) continue;
-    const name = nameLeaderRules(rules);
-    const ranking = rankings.get(name) ?? rankStores(rules, stores);
+    const ranking = getOrInsert(rankings, nameLeaderRules(rules), () => rankStores(rules, stores));
     ranking.keyspaceIds.push(keyspaceId);
-    rankings.set(name, ranking);
   }
   return { rankings: [...rankings.values()], ranges };
 }
@@ -55,8 +55,6 @@ interface LeaderSpans {
 const leaderSpans = new WeakMap<ResolvedPolicy, LeaderSpans>();
 
 function divideByLeaderRules(policy: ResolvedPolicy): LeaderSpans {
-  const known = leaderSpans.get(policy);
-  if (known !== undefined) return known;
   const distinct: PlacementRules[] = [];
   const byName = new Map<string, number>();
   const byRules = new Map<PlacementRules, number>();
@@ -74,7 +72,5 @@ function divideByLeaderRules(policy: ResolvedPolicy): LeaderSpans {
     startKeys.push(start);
     rankings.push(position);
   }
-  const divided = { distinct, spans: encodeRankedSpans({ startKeys, rankings }) };
-  leaderSpans.set(policy, divided);
-  return divided;
+  return { distinct, spans: encodeRankedSpans({ startKeys, rankings }) };
 }

@@ -1,6 +1,7 @@
+import { getOrInsert } from '../../src/base/maps.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import type { OperatorTable } from '../operators/operator_table.js';
-import type { ShardRecord } from '../state/state_records.js';
+import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { type StoreLoad, storeLoads } from '../view/store_loads.js';
 import { machineName } from './isolation.js';
@@ -58,25 +59,19 @@ export class PlanningContext {
   /** Counts the machines of the stores that can accept a voter. */
   machineCount({ votersOn }: PlacementRules): number {
     const key = labelsText(votersOn);
-    let count = this.#machineCounts.get(key);
-    if (count === undefined) {
-      const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
-      count = new Set(open.map(({ store }) => machineName(store))).size;
-      this.#machineCounts.set(key, count);
-    }
-    return count;
+    return getOrInsert(this.#machineCounts, key, () => this.#countDistinct(votersOn, machineName));
   }
 
   /** Counts the locations, down to a level of the spread, of the stores that can accept a voter. */
   spreadValues(rules: PlacementRules, depth = 1): number {
     const { votersOn } = rules;
     const key = `${spreadLevels(rules).slice(0, depth).join()}/${labelsText(votersOn)}`;
-    let count = this.#values.get(key);
-    if (count === undefined) {
-      const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
-      count = new Set(open.map(({ store }) => locationPath(rules, store, depth))).size;
-      this.#values.set(key, count);
-    }
-    return count;
+    const locate = (store: StoreRecord): string => locationPath(rules, store, depth);
+    return getOrInsert(this.#values, key, () => this.#countDistinct(votersOn, locate));
+  }
+
+  #countDistinct(votersOn: PlacementRules['votersOn'], locate: (store: StoreRecord) => string): number {
+    const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
+    return new Set(open.map(({ store }) => locate(store))).size;
   }
 }

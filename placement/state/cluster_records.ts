@@ -1,4 +1,5 @@
 import type { z } from 'zod';
+import { parseJson } from '../../src/model/text_form/literals.js';
 import type { PlacementCommand } from './commands.js';
 import type { MetadataEntry } from './metadata_table.js';
 
@@ -15,10 +16,5 @@ export function setRecord(name: string, value: unknown, ifVersion?: number): Pla
 
 /** Returns undefined for a missing entry, and for one that a user wrote before the prefix was reserved. */
 export function parseRecord<T>(entry: MetadataEntry | undefined, schema: z.ZodType<T>): T | undefined {
-  try {
-    return entry === undefined ? undefined : schema.safeParse(JSON.parse(entry.value.toString())).data;
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined;
-    throw error;
-  }
+  return entry === undefined ? undefined : schema.safeParse(parseJson(entry.value.toString())).data;
 }

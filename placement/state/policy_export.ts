@@ -1,11 +1,10 @@
 import { must } from '../../src/base/assert.js';
 import type { RangePolicy, ReplicaOverride } from '../../src/gen/skerry/v1/admin.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { isPrefixSpan, toRangePolicy } from '../../src/model/range_policy.js';
 import type { ClusterState } from './cluster_state.js';
 import { toKeySpan } from './hex_spans.js';
 import type { KeyspaceRecord } from './state_records.js';
-
-const noKey = Buffer.alloc(0);
 
 /** Converts the stored ranges of a keyspace to their form in the Admin service and in backups. */
 export function* listRanges({ ranges }: KeyspaceRecord): Generator<RangePolicy, void, undefined> {

@@ -1,3 +1,4 @@
+import { noKey } from '../../src/model/encoded_key.js';
 import { keyBandsMax, keyColumnsMax, mappedShardsPerSample, samplesPerColumn } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterView } from './cluster_view.js';
@@ -85,8 +86,6 @@ function* computeBands(
   const isSame = before?.starts.length === starts.length && starts.every((start, i) => start === before.starts[i]);
   return { starts: isSame ? before.starts : starts, reads, writes, bytes };
 }
-
-const noKey = Buffer.alloc(0);
 
 /**
  * Projects bands onto rows with different boundaries. A band's value is spread evenly over the rows it

@@ -1,3 +1,5 @@
+import { parseJson } from './text_form/literals.js';
+
 /**
  * The outcome of the last backup to a destination. It is stored in the metadata table for `cluster health`
  * and metrics.
@@ -59,9 +61,5 @@ export function isReportTime(value: unknown): value is number {
 
 /** Any client may write to the metadata table, so a value that is not a JSON object just has no fields. */
 export function parseFields(value: Buffer): Readonly<Record<string, unknown>> {
-  try {
-    return { ...(JSON.parse(value.toString('utf8')) as object) };
-  } catch {
-    return {};
-  }
+  return { ...(parseJson(value.toString('utf8')) as object | undefined) };
 }

@@ -112,3 +112,6 @@ export function spanFrom(key: Buffer, { endKey }: KeySpan): KeySpan | null {
   const isOver = key.length === 0 || (endKey.length > 0 && key.compare(endKey) >= 0);
   return isOver ? null : { startKey: Buffer.from(key), endKey };
 }
+
+/** The empty key. As the bound of a range, it leaves that side open. */
+export const noKey: Buffer = Buffer.alloc(0);

@@ -2,7 +2,7 @@ import { encodeRowsResult } from '../net/wire/read_codec.js';
 import { mayExpire } from '../net/wire/row_codec.js';
 import type { Engine, RangePage, RangeScan } from './engine.js';
 import { toEncodedKey } from './keys.js';
-import { keyAfter } from '../model/encoded_key.js';
+import { keyAfter, noKey } from '../model/encoded_key.js';
 
 export interface EncodedScan extends RangeScan {
   /** The offset of the user key in the engine keys of the range. */
@@ -25,8 +25,6 @@ export interface PageEncoder {
 export function scanEncoded(engine: Engine & Partial<PageEncoder>, options: EncodedScan): Promise<EncodedPage> {
   return engine.scanEncoded?.(options) ?? engine.scan(options).then((page) => encodePage(page, options));
 }
-
-const noKey = Buffer.alloc(0);
 
 /** Encodes a page of data rows as the response to a client's scan. */
 export function encodePage(page: RangePage, { reverse, userKeyAt }: EncodedScan): EncodedPage {

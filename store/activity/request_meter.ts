@@ -1,6 +1,7 @@
 import { BucketCounts } from '../../src/base/bucket_counts.js';
 import { delayBoundsMs } from '../../src/model/delay_buckets.js';
 import type { Logger } from '../../src/base/logger.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { zeroCounts } from '../../src/model/request_counts.js';
 import { sumPhasesUs } from '../../src/model/request_phases.js';
 import type { Runtime } from '../../src/base/runtime.js';
@@ -52,8 +53,6 @@ export function isRoutineError(kind: string): boolean {
 export function errorKind(error: TypedError): string {
   return error.detail?.$case ?? 'error';
 }
-
-const noKey = Buffer.alloc(0);
 
 /**
  * Measures the requests of a store: counts per shard, samples of keys, latencies, errors and slow requests.

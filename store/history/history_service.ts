@@ -2,7 +2,7 @@ import type { Permissions } from '../../src/access/permissions.js';
 import { findVersionLack, historyVersion, mirrorVersion, timelineVersion } from '../../src/model/cluster_version.js';
 import { classifyRoleChange, compareClaims, compareRecords } from '../../src/model/mirror_state.js';
 import type { MirrorCommand, ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
-import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
+import { inRange, type KeySpan, noKey } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
 import { randomInt } from '../../src/base/runtime.js';
 import { clipTimelines, cursorExpiredReason, describeNewTimeline, timelineIdEnd } from '../../src/model/timeline.js';
@@ -57,7 +57,6 @@ import { comparePositions, findLastStart } from './shard_timelines.js';
 import { findRecoveryBound, listStreams, resolvedRevision } from './shard_history.js';
 import { pendingWrites } from '../transactions/visibility.js';
 
-const noKey: Buffer = Buffer.alloc(0);
 const noChanges: ChangePage = { changes: [], resolved: 0, position: noKey, more: false };
 
 /** A decoded HistoryOp. */

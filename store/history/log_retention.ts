@@ -1,5 +1,6 @@
 import { historyStepMs } from '../../src/base/limits.js';
 import { PeriodicTask } from '../../src/base/periodic_task.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { isCorruptionError } from '../../src/storage/engine.js';
 import type { RowRange } from '../../src/storage/keys.js';
 import type { ChangeLogUse } from '../../src/gen/skerry/v1/activity.js';
@@ -11,7 +12,6 @@ import { retentionCheckMs, retentionProposalsMax, trimsPerBatchMax } from './lim
 import { readRowStream, streamRange, wholeLog } from './log_rows.js';
 import { isRetentionDue, listStreams } from './shard_history.js';
 
-const noKey: Buffer = Buffer.alloc(0);
 const lastRevision = Number.MAX_SAFE_INTEGER - 1;
 
 /** The streams of one keyspace that may have rows on this store. */

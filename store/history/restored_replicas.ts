@@ -1,7 +1,7 @@
 import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { TimerHandle } from '../../src/base/runtime.js';
 import { timelineVersion } from '../../src/model/cluster_version.js';
-import { rangesOverlap } from '../../src/model/encoded_key.js';
+import { noKey, rangesOverlap } from '../../src/model/encoded_key.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { HistoryOp, type RestoredSpan, RestoredSpans } from '../../src/gen/skerry/v1/history.js';
 import { asBuffer, decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
@@ -15,7 +15,6 @@ import type { StoreParts } from '../store_parts.js';
 import { timelineCheckMs, timelineRequestsMax } from './limits.js';
 
 const rowKey = storeKey('restored');
-const noKey: Buffer = Buffer.alloc(0);
 
 interface Options extends Pick<StoreParts, 'storeId' | 'runtime' | 'logger' | 'engine' | 'raftLog' | 'clusterVersion'> {
   readonly ancestry: Pick<StoreParts['ancestry'], 'ownRestore'>;

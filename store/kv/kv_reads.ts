@@ -3,6 +3,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/consensus/host/host.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import type { AbsenceStamps, CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
 import {
   encodeExistsResult,
@@ -303,8 +304,6 @@ export class KvReads {
     else this.#context.counters.followerReads++;
   }
 }
-
-const noKey = Buffer.alloc(0);
 
 /** Builds the result from the rows that were read, which may cover only the first keys. */
 function toRowsResult(userKeys: readonly Buffer[], rows: Rows): RowsResult {

@@ -2,6 +2,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import { backoffMs } from '../../src/base/backoff.js';
 import { placementCallTimeoutMs, repeatedLogMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
+import { getOrInsert } from '../../src/base/maps.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
@@ -163,8 +164,6 @@ export class RpcPlacementConnector {
   }
 
   #channel(address: string): RpcChannel {
-    const channel = this.#channels.get(address) ?? this.#dial(address);
-    this.#channels.set(address, channel);
-    return channel;
+    return getOrInsert(this.#channels, address, () => this.#dial(address));
   }
 }

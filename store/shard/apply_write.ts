@@ -2,6 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { chainedRunVersion, mergedSessionsVersion, ticketVersion } from '../../src/model/cluster_version.js';
 import type { PreparedFindings } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import { fenceRevision, type MutationResult } from '../../src/net/wire/kv_codec.js';
@@ -18,8 +19,6 @@ import type { ShardState } from './shard_state.js';
 import type { ShardWrite } from './shard_write.js';
 import { applyToRow, checkConditions, type RowWriter } from './write_effects.js';
 import type { WriteOutcome } from './write_outcome.js';
-
-const noKey: Buffer = Buffer.alloc(0);
 
 /** The state of a shard that a write reads and changes. */
 export interface WriteTarget {

@@ -1,10 +1,8 @@
-import type { KeySpan } from '../../src/model/encoded_key.js';
+import { type KeySpan, noKey } from '../../src/model/encoded_key.js';
 import { endOfPrefix, isBelow, partitioningHash, tokenBytes } from '../../src/model/encoded_key.js';
 import { computeHashToken } from '../../src/model/slot.js';
 import { dataKey, dataRange, type RowRange } from '../../src/storage/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-
-const noKey: Buffer = Buffer.alloc(0);
 
 /** Maps user keys of a shard to engine keys and back: data prefix ‖ token (hash only) ‖ user key. */
 export class ShardKeys {

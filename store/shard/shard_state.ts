@@ -3,6 +3,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { ShardHistory, TimelineSpan } from '../../src/gen/skerry/v1/history.js';
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { clipTimelines } from '../../src/model/timeline.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import { mergeTimelines, noTimelines } from '../history/shard_timelines.js';
@@ -20,8 +21,6 @@ import { mergeClocks, ShardClock } from './shard_clock.js';
 export const headerRowId = 0;
 /** Row id of the history and the timelines, which change rarely. It is above every session id of a client. */
 export const historyRowId = 2 ** 63;
-
-const noKey: Buffer = Buffer.alloc(0);
 
 /**
  * The replicated state that a shard keeps in memory: its clock, sessions, locks and history. Every replica

@@ -1,5 +1,6 @@
 import pLimit from 'p-limit';
 import { transactionMsMax } from '../../src/base/limits.js';
+import { appendTo } from '../../src/base/maps.js';
 import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { lockResolutionsMax, lockSweepMs } from '../limits.js';
@@ -136,9 +137,7 @@ export class LockSweeper {
       const { id } = conflict.lock;
       if (id === undefined || !matches(conflict.lock)) continue;
       const name = transactionName(id);
-      const locks = transactions.get(name);
-      if (locks === undefined) transactions.set(name, [conflict]);
-      else locks.push(conflict);
+      appendTo(transactions, name, conflict);
     }
     await this.#limit.map(transactions.values(), async (locks) => {
       if (!this.#stopped) await this.#resolver.resolve(machine, locks, unavailable, rollBack);

@@ -1,12 +1,12 @@
 import { scanRowsDefault } from '../../base/limits.js';
-import { decodeKey, encodeKey, partitioningHash, partitioningRange, keyAfter } from '../../model/encoded_key.js';
+import { decodeKey, encodeKey, noKey, partitioningHash, partitioningRange, keyAfter } from '../../model/encoded_key.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { type DecodedRow, decodeRow, revisionText } from '../../net/wire/row_codec.js';
 import * as check from '../core/arguments.js';
 import type { OperationOptions, ScanOptions } from '../core/arguments.js';
 import { forEachBounded } from '../core/bounded.js';
 import { invalidArgument } from '../errors.js';
-import { type HistoryCallLimits, noKey } from '../core/history/history_calls.js';
+import type { HistoryCallLimits } from '../core/history/history_calls.js';
 import { snapshotGetsMax } from '../core/history/limits.js';
 import type { ReadSnapshot } from '../core/history/read_snapshot.js';
 import { encodedRange, rangeAfterKey } from '../core/router/range_scan.js';

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { BufferMeter } from '../../client/core/raw_types.js';
 import * as wire from '../../gen/skerry/deno/v1/kv_connect.js';
+import { parseJson } from '../../model/text_form/literals.js';
 import type { AccessNeed } from '../shared/index.js';
 import { atomicWrite, type DenoWrite } from './data/atomic_write.js';
 import { denoMessagesPrefix } from '../../net/wire/frontend_rows.js';
@@ -49,12 +50,8 @@ export function describe(database: Source, token: string, body: Buffer): string 
 function supportedVersions(body: Buffer): readonly unknown[] {
   // Version 1 clients send no body.
   if (body.length === 0) return [];
-  try {
-    const request = JSON.parse(body.toString('utf8')) as { readonly supportedVersions?: unknown } | null;
-    if (Array.isArray(request?.supportedVersions)) return request.supportedVersions;
-  } catch {
-    // Reported below.
-  }
+  const request = parseJson(body.toString('utf8')) as { readonly supportedVersions?: unknown } | null | undefined;
+  if (Array.isArray(request?.supportedVersions)) return request.supportedVersions;
   throw new HttpError(400, 'the metadata exchange requires a JSON body with a `supportedVersions` list');
 }
 

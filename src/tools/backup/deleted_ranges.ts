@@ -1,7 +1,7 @@
 import { BTree } from '../../base/btree.js';
+import { noKey } from '../../model/encoded_key.js';
 import type { ArchivedRangeDeletion } from './change_set.js';
 
-const noKey: Buffer = Buffer.alloc(0);
 /** The memory that a boundary takes in addition to its key. */
 const boundaryOverheadBytes = 200;
 

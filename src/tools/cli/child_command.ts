@@ -13,16 +13,13 @@ import { exitCodeOfSignal } from './stop_signals.js';
 /**
  * A user's command that a skerry command runs as a child process, with inherited standard input and output.
  */
-export class ChildCommand {
+export class ChildCommand extends JobProcesses {
   /** Resolves to the exit code of the command, as a shell would report it. */
   readonly ended: Promise<number>;
-  readonly #identity: JobIdentity;
-  readonly #processes: JobProcesses;
 
   private constructor(identity: JobIdentity, ended: Promise<number>) {
-    this.#identity = identity;
-    this.#processes = new JobProcesses(identity);
-    this.#processes.scan();
+    super(identity);
+    this.scan();
     this.ended = ended;
   }
 
@@ -51,31 +48,16 @@ export class ChildCommand {
     return new ChildCommand({ pid, isLeader, session, id }, ended);
   }
 
-  /** Signals the command and all processes that it started. */
-  send(signal: NodeJS.Signals): void {
-    this.#processes.send(signal);
-  }
-
-  /** Sends SIGTERM to all these processes, and SIGKILL after `graceMs`. Resolves when none is left. */
-  terminate(graceMs: number): Promise<void> {
-    return this.#processes.terminate(graceMs);
-  }
-
   /** Resolves to the exit code of the command, or to null as soon as `signal` is aborted. */
   async waitForExit(signal: AbortSignal): Promise<number | null> {
     if (signal.aborted) return null;
     // Without its own process group, the job is tracked through parent pids, which change as processes exit.
-    const scanning = this.#identity.isLeader ? undefined : setInterval(() => this.#processes.scan(), jobScanMs);
+    const scanning = this.identity.isLeader ? undefined : setInterval(() => this.scan(), jobScanMs);
     try {
       return await Promise.race([this.ended, once(signal, 'abort').then(() => null)]);
     } finally {
       clearInterval(scanning);
     }
-  }
-
-  /** Whether the command or a process that it started is running. */
-  isRunning(): boolean {
-    return this.#processes.isRunning();
   }
 
   /** Resolves when no process of the job is left, or when `signal` is aborted. */
@@ -86,7 +68,7 @@ export class ChildCommand {
   /** Terminates the job if this process dies. Returns a function that cancels this. */
   startWatchdog(graceMs: number): () => void {
     const program = fileURLToPath(new URL('./job_watchdog.js', import.meta.url));
-    const watchdog = spawn(process.execPath, [program, JSON.stringify({ identity: this.#identity, graceMs })], {
+    const watchdog = spawn(process.execPath, [program, JSON.stringify({ identity: this.identity, graceMs })], {
       stdio: ['pipe', 'ignore', 'inherit'],
       // Signals sent to skerry's process group must not reach the watchdog.
       detached: true,

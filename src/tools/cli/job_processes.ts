@@ -22,17 +22,17 @@ export interface JobIdentity {
  * the job.
  */
 export class JobProcesses {
-  readonly #identity: JobIdentity;
+  protected readonly identity: JobIdentity;
   /** The start times of the members at the last scan, by pid; null before the first scan. */
   #known: ReadonlyMap<number, string> | null = null;
 
   constructor(identity: JobIdentity) {
-    this.#identity = identity;
+    this.identity = identity;
   }
 
   /** Returns the running members, and remembers them for the time after their parents have exited. */
   scan(): ProcessEntry[] | null {
-    const all = listProcesses()?.filter(({ session }) => session === this.#identity.session);
+    const all = listProcesses()?.filter(({ session }) => session === this.identity.session);
     if (all === undefined) return null;
     const members = new Set(all.filter((entry) => this.#isMember(entry)));
     // Iteration also visits the entries that are added, so this finds all descendants.
@@ -47,6 +47,7 @@ export class JobProcesses {
     return isFound() || isFound();
   }
 
+  /** Signals the command and all processes that it started. */
   send(signal: NodeJS.Signals): void {
     for (const target of this.#targets()) sendSignal(target, signal);
   }
@@ -63,7 +64,7 @@ export class JobProcesses {
   }
 
   #isMember({ pid, group, session, started }: ProcessEntry): boolean {
-    const job = this.#identity;
+    const job = this.identity;
     if (job.isLeader && (group === job.pid || session === job.pid)) return true;
     if (this.#known === null ? pid === job.pid : this.#known.get(pid) === started) return true;
     return hasVariable(pid, `${jobVariable}=${job.id}`);
@@ -73,7 +74,7 @@ export class JobProcesses {
    * Arguments for kill(2). A group is signalled as a whole, which also reaches a child that is being forked.
    */
   #targets(): number[] {
-    const { pid, isLeader } = this.#identity;
+    const { pid, isLeader } = this.identity;
     const members = this.scan();
     if (members === null) return [isLeader ? -pid : pid];
     return [...new Set(members.map((member) => (isLeader && member.group === pid ? -pid : member.pid)))];

@@ -3,6 +3,7 @@ import { createWriteStream, type WriteStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
 import { realTimers } from '../../base/real_time.js';
+import { parseJson } from '../../model/text_form/literals.js';
 import { outputLinesShown, readyMsMax, stopGraceMs } from './limits.js';
 import { packageRoot } from '../../base/package_root.js';
 
@@ -160,10 +161,5 @@ export class ServerProcess {
 
 function parseReadyLine(line: string): ReadyLine | null {
   if (!line.startsWith('{') || !line.includes('"ready"')) return null;
-  try {
-    return readyLine.safeParse(JSON.parse(line)).data ?? null;
-  } catch (error) {
-    if (error instanceof SyntaxError) return null;
-    throw error;
-  }
+  return readyLine.safeParse(parseJson(line)).data ?? null;
 }

@@ -1,6 +1,6 @@
-import { noKey, wholeKeyspace } from '../../client/core/history/history_calls.js';
+import { wholeKeyspace } from '../../client/core/history/history_calls.js';
 import type { ReadSnapshot } from '../../client/core/history/read_snapshot.js';
-import { keyAfter } from '../../model/encoded_key.js';
+import { keyAfter, noKey } from '../../model/encoded_key.js';
 import type { SnapshotRow } from '../../gen/skerry/v1/history.js';
 import { MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';

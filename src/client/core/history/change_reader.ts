@@ -1,11 +1,11 @@
-import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
+import { type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
 import { sleep } from '../../../base/runtime.js';
 import type { ChangeRecord, HistoryResult } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
 import { abortedError } from '../../errors.js';
 import type { BufferMeter } from '../raw_types.js';
-import { callShard, isTransient, noKey } from './history_calls.js';
+import { callShard, isTransient } from './history_calls.js';
 import type { KnownTimelines } from './known_timelines.js';
 import * as limits from './limits.js';
 

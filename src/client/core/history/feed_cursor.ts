@@ -1,11 +1,11 @@
 import { crc32 } from 'node:zlib';
-import { inRange } from '../../../model/encoded_key.js';
+import { inRange, noKey } from '../../../model/encoded_key.js';
 import { FeedCursor } from '../../../gen/skerry/v1/history.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { parseRevision } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
 import type { SpanPosition } from './change_reader.js';
-import { highest, noKey, type Selection } from './history_calls.js';
+import { highest, type Selection } from './history_calls.js';
 import { cursorSpansMax } from './limits.js';
 
 /** The position of a change feed. */

@@ -1,5 +1,5 @@
 import { sleep } from '../../../base/runtime.js';
-import { type KeySpan, spanFrom } from '../../../model/encoded_key.js';
+import { type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
 import { digestTimelines } from '../../../model/timeline.js';
 import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../gen/skerry/v1/history.js';
 import { OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
@@ -14,7 +14,7 @@ import { shardCallsMax, snapshotRetryDelays } from './limits.js';
 
 /** Sends the operations of history.proto through the router. */
 
-export const noKey: Buffer = Buffer.alloc(0);
+export { noKey };
 export const wholeKeyspace: KeySpan = { startKey: noKey, endKey: noKey };
 
 /** A span of encoded keys, and the prefix of the user keys that are wanted in it. */

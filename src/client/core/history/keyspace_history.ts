@@ -1,4 +1,4 @@
-import type { KeySpan } from '../../../model/encoded_key.js';
+import { type KeySpan, noKey } from '../../../model/encoded_key.js';
 import { timelineIdEnd } from '../../../model/timeline.js';
 import { holdTtlMsMax, retainMsMax, retainMsMin } from '../../../base/limits.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
@@ -13,7 +13,6 @@ import {
   type HistoryCallLimits,
   callShards,
   highest,
-  noKey,
   readTimeline,
   retryTransient,
   wholeKeyspace,

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { scanRowsDefault } from '../../../base/limits.js';
-import type { KeySpan } from '../../../model/encoded_key.js';
+import { type KeySpan, noKey } from '../../../model/encoded_key.js';
 import {
   compareClaims,
   compareRecords,
@@ -21,7 +21,7 @@ import { deleteSpan } from '../delete_range.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import { fetchPage, rangeAfter } from '../router/range_scan.js';
 import { commitAtomically } from '../transactions/commit.js';
-import { callShards, hasReason, highest, noKey, readTimeline, wholeKeyspace } from './history_calls.js';
+import { callShards, hasReason, highest, readTimeline, wholeKeyspace } from './history_calls.js';
 
 /** The mirroring state of a keyspace, combined from all its shards. */
 export interface MirrorState {

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../base/backoff.js';
 import { viewIdleMs } from '../../../base/limits.js';
-import { inRange, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
+import { inRange, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
@@ -16,7 +16,6 @@ import {
   hasReason,
   highest,
   isTransient,
-  noKey,
   type Selection,
 } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.js';
-import { encodeKey, endOfPrefix, type KeySpan, partitioningHash, keyAfter } from '../../../model/encoded_key.js';
+import { encodeKey, endOfPrefix, type KeySpan, noKey, partitioningHash, keyAfter } from '../../../model/encoded_key.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
 import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
@@ -7,8 +7,6 @@ import { invalidArgument } from '../../errors.js';
 import { isTracing, trace } from '../tracing.js';
 import type { Lane } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
-
-const noKey: Buffer = Buffer.alloc(0);
 
 interface ScanRequest extends KeyBounds {
   /** The encoded keys to read, if they are only a part of the bounds. */

@@ -1,4 +1,4 @@
-import { keyAfter } from '../../../model/encoded_key.js';
+import { keyAfter, noKey } from '../../../model/encoded_key.js';
 import { SkerryError } from '../../errors.js';
 import { shardCheckMs, shardSilenceMs, timeoutMsMax } from '../../limits.js';
 import { consistencyLinearizable } from './consistency.js';
@@ -14,7 +14,6 @@ import type { CachedShard } from './shard_cache.js';
 export const failFastSignal: AbortSignal = new AbortController().signal;
 
 const unresponsiveReason = 'SHARD_UNRESPONSIVE';
-const noKey: Buffer = Buffer.alloc(0);
 
 /** The parts of the router that the detection uses. */
 interface RouterAccess {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { decodeKey, partitioningHash, partitioningRange } from '../../../model/encoded_key.js';
+import { decodeKey, noKey, partitioningHash, partitioningRange } from '../../../model/encoded_key.js';
 import type { LoggedChange, SkerryClient } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { decodeRow, revisionText } from '../../../net/wire/row_codec.js';
@@ -15,8 +15,6 @@ interface ChangesFlags extends SyntaxFlags {
   readonly transactions?: boolean;
   readonly limit?: number;
 }
-
-const noKey: Buffer = Buffer.alloc(0);
 
 /** Prints one line per change, and a line with the cursor after each batch. */
 async function printChanges(client: SkerryClient, flags: ChangesFlags): Promise<void> {
