@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { describeMigrationNeeded, needsMigration } from '../../src/compat/directories.js';
 import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
-import { hasCode } from '../../src/base/thrown.js';
+import { ignoreCodes } from '../../src/base/thrown.js';
 import { syncDirectory } from '../../src/base/file_calls.js';
 import { parseJson } from '../../src/model/text_form/literals.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
@@ -146,13 +146,8 @@ function mayFollow(identity: MemberIdentity, { transportId, joinedClusterId }: P
  */
 export async function loadIdentity(directory: string): Promise<MemberIdentity | null> {
   const path = join(directory, identityName);
-  let text: string;
-  try {
-    text = await readFile(path, 'utf8');
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return null;
-    throw error;
-  }
+  const text = await readFile(path, 'utf8').catch(ignoreCodes('ENOENT'));
+  if (text === undefined) return null;
   const parsed = identitySchema.safeParse(parseJson(text));
   if (parsed.success) return parsed.data;
   if (needsMigration('placement', parseJson(text))) throw new MemberDirectoryError(describeMigrationNeeded(directory));

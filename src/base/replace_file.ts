@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { chmod, chown, copyFile, open, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { hasCode } from './thrown.js';
+import { ignoreCodes } from './thrown.js';
 import { pooledCalls, syncDirectory } from './file_calls.js';
 
 export interface ReplaceOptions {
@@ -53,11 +53,4 @@ async function moveFile(from: string, to: string): Promise<void> {
   // Without this, a machine crash could lose the rename. Windows cannot sync a directory.
   if (process.platform === 'win32') return;
   await syncDirectory(dirname(to));
-}
-
-function ignoreCodes(...codes: string[]): (error: unknown) => undefined {
-  return (error) => {
-    if (!codes.some((code) => hasCode(error, code))) throw error;
-    return undefined;
-  };
 }

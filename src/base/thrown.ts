@@ -34,6 +34,24 @@ export function hasCode(thrown: unknown, code: string): boolean {
   return isError(thrown) && 'code' in thrown && thrown.code === code;
 }
 
+/** Returns a handler for catch() that rethrows everything but the system errors with these codes. */
+export function ignoreCodes(...codes: string[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!codes.some((code) => hasCode(error, code))) throw error;
+    return undefined;
+  };
+}
+
+/** Returns the result of a synchronous call, or null if it throws a system error with one of the codes. */
+export function tryCall<T>(call: () => T, ...expectedCodes: string[]): T | null {
+  try {
+    return call();
+  } catch (error) {
+    if (expectedCodes.some((code) => hasCode(error, code))) return null;
+    throw error;
+  }
+}
+
 /** Returns true for an error of the operating system, such as a missing file or a full disk. */
 export function isSystemError(error: unknown): boolean {
   return error instanceof Error && 'syscall' in error;

@@ -75,6 +75,18 @@ export class SkerryError extends Error {
 // @ts-expect-error Assigning to the class binding keeps the exported declaration a class.
 SkerryError = sharedClass('SkerryError', SkerryError);
 
+export function hasErrorCode(error: unknown, ...codes: SkerryErrorCode[]): error is SkerryError {
+  return error instanceof SkerryError && codes.includes(error.code);
+}
+
+/** Returns a handler for catch() that turns the errors with these codes into null, and rethrows others. */
+export function nullOn(...codes: SkerryErrorCode[]): (error: unknown) => null {
+  return (error) => {
+    if (hasErrorCode(error, ...codes)) return null;
+    throw error;
+  };
+}
+
 /** Creates an INVALID_ARGUMENT error. `reason` is stable, for example KEY_EMPTY or VALUE_TOO_LARGE. */
 export function invalidArgument(field: string, reason: string, message: string): SkerryError {
   return new SkerryError('INVALID_ARGUMENT', message, { details: { field, reason } });

@@ -10,7 +10,7 @@ import { LockAttemptError } from '../base/locks/kernel_lock.js';
 import { libraryRuntime } from '../base/node_runtime.js';
 import { realTimers } from '../base/real_time.js';
 import { type Runtime, sleep } from '../base/runtime.js';
-import { errorMessage, hasCode } from '../base/thrown.js';
+import { errorMessage, tryCall } from '../base/thrown.js';
 import { backoffMs } from '../base/backoff.js';
 import { SkerryError } from '../client/errors.js';
 import type { Dial } from '../net/rpc/channel.js';
@@ -280,12 +280,7 @@ function unservedError(root: string): SkerryError {
 }
 
 function readServedAddress(root: string): string | null {
-  try {
-    return readFileSync(findPaths(root).served, 'utf8').trim();
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return null;
-    throw error;
-  }
+  return tryCall(() => readFileSync(findPaths(root).served, 'utf8').trim(), 'ENOENT');
 }
 
 function toSkerryError(cause: unknown, root: string): SkerryError {

@@ -11,7 +11,7 @@
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { syncPath } from '../base/file_calls.js';
-import { hasCode } from '../base/thrown.js';
+import { tryCall } from '../base/thrown.js';
 
 /** The addresses that the servers record for themselves. The reserved domain never resolves. */
 export const embeddedAddresses = {
@@ -95,12 +95,8 @@ function isEarlyEntry(root: string, name: string): boolean {
 
 /** Its owner may be writing or removing the file right now. */
 function mayBePidFile(path: string): boolean {
-  try {
-    return lstatSync(path).isFile() && /^(\d+ \w+( flock)?\n)?$/.test(readFileSync(path, 'utf8'));
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return true;
-    throw error;
-  }
+  const matches = (): boolean => lstatSync(path).isFile() && /^(\d+ \w+( flock)?\n)?$/.test(readFileSync(path, 'utf8'));
+  return tryCall(matches, 'ENOENT') ?? true;
 }
 
 /** Creates the directories that are missing, durably. It needs no lock. @throws DatabaseUnusableError */

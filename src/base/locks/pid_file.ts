@@ -1,5 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { hasCode } from '../thrown.js';
+import { hasCode, tryCall } from '../thrown.js';
 
 /** A pid file has one line: the pid, the start time and this word. Releases up to 0.3.0 ignore the word. */
 const kernelLockMark = 'flock';
@@ -25,14 +25,11 @@ export function createPidFile(path: string, hasKernelLock: boolean): boolean {
 
 /** Returns the writer of a pid file, or null if the file is missing or its pid is unused or reused. */
 export function readPidFile(path: string): Holder | null {
-  try {
-    const [pid = '', start = '', mark] = readFileSync(path, 'utf8').trim().split(' ');
-    const holder = { pid: Number(pid), start, hasKernelLock: mark === kernelLockMark };
-    return Number.isSafeInteger(holder.pid) && holder.pid > 0 && isAlive(holder) ? holder : null;
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return null;
-    throw error;
-  }
+  const text = tryCall(() => readFileSync(path, 'utf8'), 'ENOENT');
+  if (text === null) return null;
+  const [pid = '', start = '', mark] = text.trim().split(' ');
+  const holder = { pid: Number(pid), start, hasKernelLock: mark === kernelLockMark };
+  return Number.isSafeInteger(holder.pid) && holder.pid > 0 && isAlive(holder) ? holder : null;
 }
 
 function isAlive({ pid, start }: Holder): boolean {

@@ -1,6 +1,6 @@
 import { type Runtime, sleep } from '../../base/runtime.js';
 import { type Keyspace, KeyspaceState } from '../../gen/skerry/v1/meta.js';
-import { SkerryError, type SkerryErrorCode } from '../errors.js';
+import { hasErrorCode, SkerryError } from '../errors.js';
 import { keyspaceCheckMs } from '../limits.js';
 
 /** The placement calls that are needed to create a keyspace. */
@@ -73,8 +73,7 @@ async function exists(calls: KeyspaceCalls): Promise<boolean> {
     return true;
   } catch (error) {
     // A user who may not read the policy may not create the keyspace either, and create() reports that.
-    const codes: readonly SkerryErrorCode[] = ['KEYSPACE_NOT_FOUND', 'PERMISSION_DENIED'];
-    if (error instanceof SkerryError && codes.includes(error.code)) return false;
+    if (hasErrorCode(error, 'KEYSPACE_NOT_FOUND', 'PERMISSION_DENIED')) return false;
     throw error;
   }
 }
@@ -87,14 +86,14 @@ async function findOrCreate(calls: KeyspaceCalls, requested: string): Promise<Ke
   try {
     return (await calls.list()).find(({ name }) => name === requested) ?? (await calls.create());
   } catch (error) {
-    if (wasInterrupted(error) || (error instanceof SkerryError && error.code === 'ALREADY_EXISTS')) return null;
+    if (wasInterrupted(error) || hasErrorCode(error, 'ALREADY_EXISTS')) return null;
     throw error;
   }
 }
 
 /** Whether the outcome is unknown or no member was reachable. The next poll resolves both cases. */
 function wasInterrupted(error: unknown): error is SkerryError {
-  return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.code === 'PLACEMENT_UNAVAILABLE');
+  return hasErrorCode(error, 'UNDETERMINED', 'PLACEMENT_UNAVAILABLE');
 }
 
 function matchesShape(found: Keyspace, { partitioning, replicaCount, shards }: KeyspaceShape): boolean {

@@ -2,7 +2,7 @@ import { backoffMs } from '../../base/backoff.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
 import { AdminClient, type CreateKeyspaceOptions } from '../admin_client.js';
-import { SkerryError, type SkerryErrorCode } from '../errors.js';
+import { nullOn } from '../errors.js';
 import { openDelays } from '../limits.js';
 import type { ConnectOptions } from './connect_options.js';
 import { KeyspaceClient } from './keyspace_client.js';
@@ -16,26 +16,17 @@ export async function openKeyspace(
   options: KeyspaceOptions,
   shape: CreateKeyspaceOptions = {},
 ): Promise<KeyspaceClient> {
-  try {
-    return await KeyspaceClient.connect(options);
-  } catch (error) {
-    if (!isError(error, 'KEYSPACE_NOT_FOUND')) throw error;
-  }
+  const existing = await KeyspaceClient.connect(options).catch(nullOn('KEYSPACE_NOT_FOUND'));
+  if (existing !== null) return existing;
   const { placement, tls, dial, runtime, token, clusterId, keyspace, connectTimeoutMs: timeoutMs } = options;
   const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId, timeoutMs });
   try {
-    await admin.createKeyspace(keyspace, { ...shape, wait: true });
-  } catch (error) {
     // ALREADY_EXISTS means that another client created it first.
-    if (!isError(error, 'ALREADY_EXISTS')) throw error;
+    await admin.createKeyspace(keyspace, { ...shape, wait: true }).catch(nullOn('ALREADY_EXISTS'));
   } finally {
     admin.close();
   }
   return KeyspaceClient.connect(options);
-}
-
-function isError(error: unknown, code: SkerryErrorCode): boolean {
-  return error instanceof SkerryError && error.code === code;
 }
 
 /** Opens a keyspace for a server that may start before its cluster is ready. It retries until it succeeds. */

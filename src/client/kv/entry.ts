@@ -1,9 +1,9 @@
 import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../net/wire/row_codec.js';
-import { invalidArgument } from '../errors.js';
+import { hasErrorCode, invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../recipes/locks/lease.js';
 import type { SkerryClient } from '../skerry_client.js';
 import type { Key, KeyCodec } from './key_codec.js';
-import { isUnreadable, nameUnreadableKey } from './unreadable.js';
+import { nameUnreadableKey } from './unreadable.js';
 import type { ValueCodec } from './value_codec.js';
 
 /**
@@ -49,7 +49,7 @@ export function decodeEntry<T>({ keys, values }: Scope, key: Key, stored: Stored
     const value = values.decode(stored, isBorrowed) as T;
     return { key, value, revision: revisionText(revision), expiresAt: expiresAtMs === 0 ? null : expiresAtMs };
   } catch (error) {
-    throw isUnreadable(error) ? nameUnreadableKey(error, key, keys.encode(key)) : error;
+    throw hasErrorCode(error, 'UNREADABLE') ? nameUnreadableKey(error, key, keys.encode(key)) : error;
   }
 }
 

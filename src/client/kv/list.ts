@@ -8,12 +8,12 @@ import {
   type ReadOptions,
   type ScanOptions,
 } from '../core/arguments.js';
-import { invalidArgument } from '../errors.js';
+import { hasErrorCode, invalidArgument } from '../errors.js';
 import type { KeyEntry } from '../core/raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
 import { flattenPages } from './flatten_pages.js';
 import type { Key, KeyRange } from './key_codec.js';
-import { checkOnUnreadable, explainHowToSkip, isUnreadable, type UnreadableOptions } from './unreadable.js';
+import { checkOnUnreadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
 export interface ListOptions extends ReadOptions, UnreadableOptions {
   /** The maximum number of entries, including those that `onUnreadable` skips. Default: all. */
@@ -128,7 +128,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
         item = decode(row);
       } catch (error) {
         const { onUnreadable } = progress;
-        if (!isUnreadable(error)) throw error;
+        if (!hasErrorCode(error, 'UNREADABLE')) throw error;
         if (onUnreadable === undefined) throw explainHowToSkip(error, this.cursor);
         onUnreadable(error);
         continue;

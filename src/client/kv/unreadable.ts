@@ -1,5 +1,5 @@
 import { formatKey } from '../../model/text_form/keys.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { hasErrorCode, invalidArgument, SkerryError } from '../errors.js';
 
 export interface UnreadableOptions {
   /**
@@ -13,10 +13,6 @@ export interface UnreadableOptions {
 export function checkOnUnreadable({ onUnreadable }: UnreadableOptions): void {
   const isValid: boolean = onUnreadable === undefined || typeof onUnreadable === 'function';
   if (!isValid) throw invalidArgument('onUnreadable', 'WRONG_TYPE', 'onUnreadable must be a function');
-}
-
-export function isUnreadable(error: unknown): error is SkerryError {
-  return error instanceof SkerryError && error.code === 'UNREADABLE';
 }
 
 /** Returns the error of a value with the key of its entry. `encoded` is that key as the stores have it. */
@@ -47,7 +43,7 @@ export function decodeReadable<Item, Decoded>(
       const decoded = decode(item);
       if (decoded !== null) all.push(decoded);
     } catch (error) {
-      if (!isUnreadable(error)) throw error;
+      if (!hasErrorCode(error, 'UNREADABLE')) throw error;
       onUnreadable(error);
     }
   }

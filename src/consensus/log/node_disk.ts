@@ -1,7 +1,7 @@
 import * as fs from 'node:fs';
 import { assert } from '../../base/assert.js';
 import type { Disk, DiskFile } from '../../base/disk.js';
-import { hasCode } from '../../base/thrown.js';
+import { ignoreCodes } from '../../base/thrown.js';
 import { type FileCalls, pooledCalls, syncDirectory } from '../../base/file_calls.js';
 
 /** Opens an existing file read-only. */
@@ -31,12 +31,8 @@ export class NodeDisk implements Disk {
   }
 
   async list(directory: string): Promise<string[]> {
-    try {
-      return (await this.#calls.readdir(directory)).sort();
-    } catch (error) {
-      if (hasCode(error, 'ENOENT')) return [];
-      throw error;
-    }
+    const names = await this.#calls.readdir(directory).catch(ignoreCodes('ENOENT'));
+    return names?.sort() ?? [];
   }
 
   /** Creates the directory and its parents, and syncs their directory entries. */

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { hasCode } from '../../base/thrown.js';
+import { tryCall } from '../../base/thrown.js';
 import { DatabaseUnusableError, embeddedAddresses, findSocketPath } from '../layout.js';
 import { socketPathBytesMax } from '../limits.js';
 
@@ -22,10 +22,6 @@ export function shortenSocketDirectory(run: string, parent = '/tmp'): string {
     throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${problem}: remove that, or use a shorter path`);
   }
   const link = join(links, createHash('sha256').update(run).digest('hex').slice(0, 24));
-  try {
-    symlinkSync(run, link);
-  } catch (error) {
-    if (!hasCode(error, 'EEXIST')) throw error;
-  }
+  tryCall(() => symlinkSync(run, link), 'EEXIST');
   return link;
 }

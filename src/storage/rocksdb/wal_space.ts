@@ -1,6 +1,6 @@
 import { readdirSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import { hasCode } from '../../base/thrown.js';
+import { tryCall } from '../../base/thrown.js';
 import { walName } from './wal_sync.js';
 
 /**
@@ -11,11 +11,7 @@ import { walName } from './wal_sync.js';
 export function releaseWalSpace(directory: string): void {
   for (const name of readdirSync(directory).filter((one) => walName.test(one))) {
     const path = join(directory, name);
-    try {
-      truncateSync(path, statSync(path).size);
-    } catch (error) {
-      // RocksDB deletes flushed WAL files in the background.
-      if (!hasCode(error, 'ENOENT')) throw error;
-    }
+    // RocksDB deletes flushed WAL files in the background.
+    tryCall(() => truncateSync(path, statSync(path).size), 'ENOENT');
   }
 }

@@ -4,11 +4,11 @@ import { pause } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { hasErrorCode } from '../../client/errors.js';
 import type { HistoryStatus } from '../../client/index.js';
 import { type ArchiveId, type SegmentBounds, listArchives, listSegments, readSegment, recordDrop } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
-import { isDropped } from './copy_keyspace.js';
 import { selectKeyspaces } from './create_backup.js';
 import { archiveRetryMsMax, requestTimeoutMs } from './limits.js';
 import type { Cut, Manifest } from './manifest.js';
@@ -172,7 +172,7 @@ export class Archiver {
   /** Returns null if the keyspace does not exist, is being restored, or has its history off. */
   async #open(name: string): Promise<ArchivedKeyspace | null> {
     const client = await this.#cluster.connect(name).catch((error: unknown) => {
-      if (isDropped(error) || hasReason(error, 'KEYSPACE_RESTORING')) return null;
+      if (hasErrorCode(error, 'KEYSPACE_NOT_FOUND') || hasReason(error, 'KEYSPACE_RESTORING')) return null;
       throw error;
     });
     if (client === null) return null;
@@ -215,7 +215,7 @@ export class Archiver {
         if (failures > 0) log(`archiving keyspace ${keyspace.name} has resumed`);
         failures = 0;
       } catch (error) {
-        if (isDropped(error)) return this.#endArchive(keyspace);
+        if (hasErrorCode(error, 'KEYSPACE_NOT_FOUND')) return this.#endArchive(keyspace);
         failures++;
         log(`archiving keyspace ${keyspace.name} failed and will be retried: ${errorMessage(error)}`);
       }

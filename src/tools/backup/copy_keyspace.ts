@@ -1,9 +1,9 @@
 import { errorMessage } from '../../base/thrown.js';
+import { hasErrorCode } from '../../client/errors.js';
 import { incompleteReason } from '../../model/mirror_state.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
-import { SkerryError } from '../../client/index.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { cutAt, LogHold, toRecords } from './change_log.js';
 import { ChangeSetWriter } from './change_set.js';
@@ -55,7 +55,7 @@ export async function copyKeyspace(
     keyspace.consistent = { keyspaceId, cut, changes: await copyChanges(client, hold.after, cut, options) };
     return true;
   } catch (error) {
-    if (isDropped(error)) return false;
+    if (hasErrorCode(error, 'KEYSPACE_NOT_FOUND')) return false;
     if (hasReason(error, 'KEYSPACE_RESTORING')) {
       warn(`keyspace ${keyspace.name} is not backed up, because it is being restored`);
       return false;
@@ -67,14 +67,11 @@ export async function copyKeyspace(
     throw error;
   } finally {
     await hold?.release().catch((error: unknown) => {
-      if (!isDropped(error)) warn(`the hold on the change log will expire by itself: ${errorMessage(error)}`);
+      if (!hasErrorCode(error, 'KEYSPACE_NOT_FOUND'))
+        warn(`the hold on the change log will expire by itself: ${errorMessage(error)}`);
     });
     client?.close();
   }
-}
-
-export function isDropped(error: unknown): boolean {
-  return error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
 }
 
 async function copyEntries(

@@ -1,7 +1,8 @@
 import { PeriodicTask } from '../../base/periodic_task.js';
 import { pause, type Runtime, sleep } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
-import { SkerryError, type AdminClient } from '../../client/index.js';
+import { hasErrorCode } from '../../client/errors.js';
+import type { AdminClient } from '../../client/index.js';
 import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import { Partitioning, type Keyspace } from '../../gen/skerry/v1/meta.js';
 import { RateLimiter } from '../../net/transport/snapshots/rate_limiter.js';
@@ -216,7 +217,7 @@ async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, 
     try {
       await save();
     } catch (error) {
-      if (!(error instanceof SkerryError) || error.code !== 'PERMISSION_DENIED') throw error;
+      if (!hasErrorCode(error, 'PERMISSION_DENIED')) throw error;
       leftOut.push(`${what}: ${error.message}`);
     }
   }

@@ -1,3 +1,4 @@
+import { hasErrorCode } from '../../client/errors.js';
 import { endOfPrefix, inRange } from '../../model/encoded_key.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
@@ -91,7 +92,7 @@ export async function checkPlacement(
   try {
     await admin.planKeyspace(options.name, toCreateOptions(plan.keyspace, options));
   } catch (error) {
-    if (!(error instanceof SkerryError) || error.code !== 'FAILED_PRECONDITION') throw error;
+    if (!hasErrorCode(error, 'FAILED_PRECONDITION')) throw error;
     const remedy = options.policies ? '; to restore it without its placement policy, omit --policies' : '';
     const message = `keyspace ${options.name} cannot be created: ${error.message}${remedy}`;
     throw new SkerryError(error.code, message, { details: error.details, cause: error });
@@ -237,7 +238,7 @@ async function restoreSettings(
       await change;
       log(`restored the ${what} of ${name}`);
     } catch (error) {
-      const isRefused = error instanceof SkerryError && error.code === 'PERMISSION_DENIED';
+      const isRefused = hasErrorCode(error, 'PERMISSION_DENIED');
       if (!isRefused && !hasReason(error, 'VERSION_TOO_LOW')) throw error;
       log(`could not restore the ${what} of ${name}: ${(error as SkerryError).message}`);
     }

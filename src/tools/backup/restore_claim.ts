@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { hasErrorCode } from '../../client/errors.js';
 import { restoreMarkerPrefix } from '../../model/backup_report.js';
 import { sleep, type TimerHandle } from '../../base/runtime.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
@@ -44,7 +45,7 @@ export async function readMarker({ meta }: BackupCluster, name: string): Promise
     if (entry === null) return { marker: null, version: 0 };
     return { marker: markerSchema.parse(JSON.parse(entry.value.toString())), version: entry.version };
   } catch (error) {
-    if (error instanceof SkerryError && error.code === 'PERMISSION_DENIED') return null;
+    if (hasErrorCode(error, 'PERMISSION_DENIED')) return null;
     throw error;
   }
 }

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { identityUri, type Identity } from '../../model/identity.js';
 import { realWallMs } from '../../base/real_time.js';
 import { replaceFile } from '../../base/replace_file.js';
-import { hasCode } from '../../base/thrown.js';
+import { ignoreCodes } from '../../base/thrown.js';
 import { normalizeHost } from './host_names.js';
 
 /**
@@ -122,12 +122,7 @@ async function loadOrCreateKey(directory: string, name: string): Promise<string>
 }
 
 async function readIfExists(file: string): Promise<string | null> {
-  try {
-    return await readFile(file, 'utf8');
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return null;
-    throw error;
-  }
+  return (await readFile(file, 'utf8').catch(ignoreCodes('ENOENT'))) ?? null;
 }
 
 interface Request {

@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
+import { nullOn } from '../../client/errors.js';
 import { formatKey, isTupleText, parseKey, parseKeyPrefix } from '../../model/text_form/keys.js';
-import { type SkerryClient, SkerryError } from '../../client/index.js';
+import type { SkerryClient } from '../../client/index.js';
 import { textToBytes } from './byte_text.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import { message } from './output.js';
@@ -55,10 +56,5 @@ export async function resolveKey(client: SkerryClient, text: string, flags: Synt
 
 /** Whether the key exists, and the user may know that. A text that is too long cannot be a key. */
 async function isVisible(client: SkerryClient, key: Buffer): Promise<boolean> {
-  try {
-    return await client.exists(key);
-  } catch (error) {
-    if (error instanceof SkerryError && ['PERMISSION_DENIED', 'INVALID_ARGUMENT'].includes(error.code)) return false;
-    throw error;
-  }
+  return (await client.exists(key).catch(nullOn('PERMISSION_DENIED', 'INVALID_ARGUMENT'))) === true;
 }

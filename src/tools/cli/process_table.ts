@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { hasCode } from '../../base/thrown.js';
+import { tryCall } from '../../base/thrown.js';
 
 /** A running process. */
 export interface ProcessEntry {
@@ -44,13 +44,8 @@ function listFromProc(): ProcessEntry[] {
 }
 
 function readProcFile(pid: number, name: string): string | null {
-  try {
-    return readFileSync(`/proc/${pid}/${name}`, 'latin1');
-  } catch (error) {
-    // The process has exited, or belongs to another user.
-    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].some((code) => hasCode(error, code))) return null;
-    throw error;
-  }
+  // The process may have exited, or may belong to another user.
+  return tryCall(() => readFileSync(`/proc/${pid}/${name}`, 'latin1'), 'ENOENT', 'ESRCH', 'EACCES', 'EPERM');
 }
 
 /** The same list from ps(1), for systems without /proc. */

@@ -4,11 +4,11 @@ import { errorMessage } from '../../base/thrown.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { hasErrorCode } from '../../client/errors.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { compareClaims, compareRecords, describePeer, fencedReason, isStandby } from '../../model/mirror_state.js';
 import { type MirrorClaim, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { LogHold } from '../backup/change_log.js';
-import { isDropped } from '../backup/copy_keyspace.js';
 import { applyChanges } from './apply_changes.js';
 import { KeyspaceClaim } from './claim.js';
 import { copySource, newCopyRecord } from './copy_source.js';
@@ -122,7 +122,7 @@ async function runUntilPromoted(options: MirrorOptions): Promise<void> {
     source = await MirrorSource.open(options);
     await new Mirror(options, source, await openStandby(options, source, options.replicas)).run();
   } catch (error) {
-    throw isDropped(error) ? ((await refuseDroppedSource(options)) ?? error) : error;
+    throw hasErrorCode(error, 'KEYSPACE_NOT_FOUND') ? ((await refuseDroppedSource(options)) ?? error) : error;
   } finally {
     source?.close();
   }

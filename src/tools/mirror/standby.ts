@@ -1,11 +1,11 @@
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { hasErrorCode, nullOn } from '../../client/errors.js';
 import { SkerryError } from '../../client/index.js';
 import { isStandby } from '../../model/mirror_state.js';
 import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
-import { isDropped } from '../backup/copy_keyspace.js';
 import { KeyspaceClaim } from './claim.js';
 import { newCopyRecord } from './copy_source.js';
 import { initialShardsMax, requestTimeoutMs } from './limits.js';
@@ -38,12 +38,7 @@ export async function connectStandby({ cluster, name }: Omit<StandbyOptions, 'lo
 
 /** Connects to the standby, or returns null if it does not exist. */
 export async function findStandby(options: Omit<StandbyOptions, 'log'>): Promise<KeyspaceClient | null> {
-  try {
-    return await connectStandby(options);
-  } catch (error) {
-    if (isDropped(error)) return null;
-    throw error;
-  }
+  return connectStandby(options).catch(nullOn('KEYSPACE_NOT_FOUND'));
 }
 
 /** Returns the record of a keyspace that follows a source, or was promoted from it. @throws SkerryError */
@@ -80,7 +75,7 @@ export async function openStandby(
     log(`created keyspace ${name}`);
   } catch (error) {
     // Another mirror has created it first.
-    if (!(error instanceof SkerryError) || error.code !== 'ALREADY_EXISTS') throw error;
+    if (!hasErrorCode(error, 'ALREADY_EXISTS')) throw error;
   }
   return cluster.connect(name);
 }

@@ -5,7 +5,7 @@ import { asBuffer } from '../../../net/wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
 import { abortedError } from '../../errors.js';
 import type { BufferMeter } from '../raw_types.js';
-import { callShard, isTransient } from './history_calls.js';
+import { callShard, retryTransient } from './history_calls.js';
 import type { KnownTimelines } from './known_timelines.js';
 import * as limits from './limits.js';
 
@@ -283,14 +283,9 @@ export class ChangeReader {
     const { startKey, endKey } = span;
     const selection = { startKey, endKey, prefix: this.#options.prefix };
     const time = { timeoutMs: waitMs + limits.pollTimeoutMs, endMs: runtime.nowMs() + this.#options.timeoutMs };
-    for (;;) {
-      try {
-        return await callShard(this.#core, selection, request, { time, signal: this.#stop.signal });
-      } catch (error) {
-        if (!isTransient(error) || runtime.nowMs() + limits.pollIntervalMs >= time.endMs) throw error;
-        await sleep(runtime, limits.pollIntervalMs);
-      }
-    }
+    const call = (): Promise<HistoryResult> =>
+      callShard(this.#core, selection, request, { time, signal: this.#stop.signal });
+    return retryTransient(this.#core, this.#options.timeoutMs, call, limits.pollIntervalMs);
   }
 
   #inBackground(work: Promise<void>): void {

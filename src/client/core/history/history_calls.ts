@@ -103,14 +103,15 @@ export async function retryTransient<T>(
   { runtime }: ClientCore,
   timeoutMs: number,
   work: () => Promise<T>,
+  pauseMs = snapshotRetryDelays.maxMs,
 ): Promise<T> {
   const endMs = runtime.nowMs() + timeoutMs;
   for (;;) {
     try {
       return await work();
     } catch (error) {
-      if (!isTransient(error) || runtime.nowMs() + snapshotRetryDelays.maxMs >= endMs) throw error;
-      await sleep(runtime, snapshotRetryDelays.maxMs);
+      if (!isTransient(error) || runtime.nowMs() + pauseMs >= endMs) throw error;
+      await sleep(runtime, pauseMs);
     }
   }
 }

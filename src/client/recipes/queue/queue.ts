@@ -10,10 +10,9 @@ import {
   writeOptionNames,
 } from '../../core/arguments.js';
 import { rejectGenerator } from '../../core/callbacks.js';
-import { closedError, invalidArgument, SkerryError } from '../../errors.js';
+import { closedError, hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import type { Scope } from '../../kv/entry.js';
 import { copyKey, type Key, type KeyPart, toParts } from '../../kv/key_codec.js';
-import { isUnreadable } from '../../kv/unreadable.js';
 import * as limits from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
 import { type ConsumerSettings, QueueConsumer } from './queue_consumer.js';
@@ -218,7 +217,7 @@ export class Queue<T = unknown> {
     try {
       return { ...listed, value: this.#scope.values.decode(stored) as T };
     } catch (cause) {
-      if (!isUnreadable(cause)) throw cause;
+      if (!hasErrorCode(cause, 'UNREADABLE')) throw cause;
       const message = `cannot read the message ${listed.id}: ${cause.message}`;
       const error = new SkerryError(cause.code, message, { cause, details: { ...cause.details, id: listed.id } });
       // The property is not enumerable, so that the message can still be printed and serialized.

@@ -1,7 +1,8 @@
 import { isUtf8 } from 'node:buffer';
+import { hasErrorCode } from '../../../client/errors.js';
 import { codecTags, type ParsedValue, parseValue } from '../../../model/text_form/values.js';
 import { formatKey } from '../../../model/text_form/keys.js';
-import { type SkerryClient, SkerryError } from '../../../client/index.js';
+import type { SkerryClient } from '../../../client/index.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { decodeVerbatim, type SyntaxFlags } from '../key_arguments.js';
 import { message } from '../output.js';
@@ -76,7 +77,7 @@ async function readCurrent(client: SkerryClient, key: Buffer): Promise<TaggedVal
     const entry = await client.getEntry(key);
     return entry === null ? null : { value: entry.value, tag: entry.tag };
   } catch (error) {
-    if (!(error instanceof SkerryError) || error.code !== 'PERMISSION_DENIED') throw error;
+    if (!hasErrorCode(error, 'PERMISSION_DENIED')) throw error;
     message(`warning: you may not read ${formatKey(key)}, so its codec is not kept; to choose one, pass --codec`);
     return null;
   }

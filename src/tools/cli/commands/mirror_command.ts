@@ -1,6 +1,7 @@
 import { Command, Option } from 'commander';
 import type { MirrorState } from '../../../client/core/history/mirror_access.js';
 import { KeyspaceClient } from '../../../client/core/keyspace_client.js';
+import { hasErrorCode } from '../../../client/errors.js';
 import { AdminClient, type ConnectOptions, MetaClient, SkerryError } from '../../../client/index.js';
 import { describePeer, isStandby } from '../../../model/mirror_state.js';
 import { type MirrorRecord, MirrorRole } from '../../../gen/skerry/v1/mirror.js';
@@ -268,7 +269,7 @@ async function rehearse(flags: PromoteFlags, command: Command, standby: StandbyO
   try {
     return { state, differences: await findDifferences(flags, connection, standby) };
   } catch (error) {
-    if (!(error instanceof SkerryError) || error.code !== 'PERMISSION_DENIED') throw error;
+    if (!hasErrorCode(error, 'PERMISSION_DENIED')) throw error;
     message(`${unknownSettings}: ${error.message}`);
     return { state, differences: null };
   }

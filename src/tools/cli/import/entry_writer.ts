@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type SkerryClient, SkerryError } from '../../../client/index.js';
+import { hasErrorCode } from '../../../client/errors.js';
+import type { SkerryClient } from '../../../client/index.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import {
   importBytesInFlightMax,
@@ -98,7 +99,10 @@ export class EntryWriter {
       else this.#window = Math.min(this.#window + 1, transferInFlightMax);
       this.#count();
     } catch (error) {
-      if (isOverload(error) && performance.now() - this.#progressAtMs < importRejectedMsMax) {
+      if (
+        hasErrorCode(error, 'SERVER_BUSY', 'CLIENT_OVERLOADED') &&
+        performance.now() - this.#progressAtMs < importRejectedMsMax
+      ) {
         this.#slowDown(startMs);
         await sleep(importRetryMs);
         return false;
@@ -114,8 +118,4 @@ export class EntryWriter {
     this.#halvedAtMs = performance.now();
     this.#window = Math.ceil(this.#window / 2);
   }
-}
-
-function isOverload(error: unknown): boolean {
-  return error instanceof SkerryError && (error.code === 'SERVER_BUSY' || error.code === 'CLIENT_OVERLOADED');
 }
