@@ -1,8 +1,7 @@
-import { keyAfter } from '../../src/model/encoded_key.js';
 import { assert, must } from '../../src/base/assert.js';
 import { supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
-import { type Row, type Engine, type EngineView } from '../../src/storage/engine.js';
-import { valueIn } from '../../src/storage/scan_options.js';
+import type { RangePage, Engine, EngineView } from '../../src/storage/engine.js';
+import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '../../src/consensus/host/host.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
@@ -54,7 +53,7 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
   static async load(engine: Engine): Promise<PlacementStateMachine> {
     const state = new ClusterState();
     let applied: SnapshotMeta | null = null;
-    for await (const rows of readSnapshotPages(engine)) {
+    for await (const { rows } of readSnapshotPages(engine)) {
       for (const { key, value } of rows) {
         if (isAppliedKey(key)) applied = parseApplied(value);
         else restoreRow(state, Buffer.from(key), Buffer.from(value));
@@ -126,7 +125,14 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
   async openSnapshot(): Promise<StateSnapshot> {
     const view = await this.#engine.openView();
     const applied = parseApplied(must(await valueIn(view, appliedKey), 'the applied position in a view'));
-    return new RowSnapshot(view, { index: applied.index, term: applied.term, confState: applied.confState });
+    const chunks = readChunks(view);
+    return {
+      meta: { index: applied.index, term: applied.term, confState: applied.confState },
+      descriptor: Buffer.alloc(0),
+      formatVersion: snapshotFormatVersion,
+      next: async () => (await chunks.next()).value ?? null,
+      close: () => view.close(),
+    };
   }
 
   /** Uses one atomic batch, so a crash leaves either the old or the new state. The state fits in memory. */
@@ -164,15 +170,15 @@ export async function writeState(engine: Engine, state: ClusterState, applied: S
 }
 
 /** Scans all rows, one page at a time. */
-async function* readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncGenerator<Row[], null> {
-  const { start, end } = rowRange();
-  for (let from = start; ;) {
-    const limits = { limit: snapshotChunkRowsMax, maxBytes: snapshotChunkBytesMax };
-    const page = await source.scan({ start: from, end, ...limits, reverse: false });
-    yield [...page.rows];
-    const last = page.rows.at(-1);
-    if (!page.more || last === undefined) return null;
-    from = keyAfter(last.key);
+function readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncIterable<RangePage> {
+  return pagesIn(source, { ...rowRange(), limit: snapshotChunkRowsMax, maxBytes: snapshotChunkBytesMax });
+}
+
+/** Encodes all rows except the applied position, which is in the snapshot's metadata. */
+async function* readChunks(view: EngineView): AsyncGenerator<Buffer, undefined> {
+  for await (const page of readSnapshotPages(view)) {
+    const rows = page.rows.filter((row) => !isAppliedKey(row.key));
+    if (rows.length > 0) yield encodeSnapshotRows(rows);
   }
 }
 
@@ -187,32 +193,4 @@ function parseApplied(value: Buffer): SnapshotMeta {
   const conflict = versionConflict('this placement member', supportedVersions, { active: format, required: format });
   if (conflict !== null) throw new MemberDirectoryError(conflict);
   return applied;
-}
-
-/** A snapshot of all rows except the applied position, which is in the snapshot's metadata. */
-class RowSnapshot implements StateSnapshot {
-  readonly descriptor = Buffer.alloc(0);
-  readonly formatVersion = snapshotFormatVersion;
-  readonly meta: SnapshotMeta;
-  readonly #view: EngineView;
-  readonly #pages: AsyncGenerator<Row[], null>;
-
-  constructor(view: EngineView, meta: SnapshotMeta) {
-    this.#view = view;
-    this.meta = meta;
-    this.#pages = readSnapshotPages(view);
-  }
-
-  async next(): Promise<Buffer | null> {
-    for (;;) {
-      const { value: page } = await this.#pages.next();
-      if (page === null) return null;
-      const rows = page.filter((row) => !isAppliedKey(row.key));
-      if (rows.length > 0) return encodeSnapshotRows(rows);
-    }
-  }
-
-  async close(): Promise<void> {
-    await this.#view.close();
-  }
 }

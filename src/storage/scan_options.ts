@@ -1,7 +1,8 @@
 import { keyAfter } from '../model/encoded_key.js';
 import { assert } from '../base/assert.js';
-import { EngineError, type EngineView, type RangeScan, type Row } from './engine.js';
+import { type Engine, EngineError, type EngineView, type RangePage, type RangeScan, type Row } from './engine.js';
 import { cutPageBytesMax, engineKeyBytesMax } from './limits.js';
+import { nextStart } from './packed_rows.js';
 
 /** Validates the options of a scan. Every engine calls it before scanning. */
 export function assertScan(options: RangeScan): void {
@@ -25,6 +26,18 @@ export function checkTotalSize(values: readonly (Buffer | null | undefined)[], b
 export async function valueIn(view: Pick<EngineView, 'scan'>, key: Buffer): Promise<Buffer | null> {
   const page = await view.scan({ start: key, end: keyAfter(key), limit: 1, maxBytes: 1 });
   return page.rows[0]?.value ?? null;
+}
+
+/** Scans a range of an engine or a view forwards. Each page is read when the caller asks for it. */
+export async function* pagesIn(
+  source: Pick<Engine, 'scan'>,
+  scan: Omit<RangeScan, 'reverse'>,
+): AsyncGenerator<RangePage, void> {
+  for (let start: Buffer | null = scan.start; start !== null;) {
+    const page = await source.scan({ ...scan, start, reverse: false });
+    start = nextStart(page);
+    yield page;
+  }
 }
 
 /** Collects the rows of one page, up to the limits in its options. */

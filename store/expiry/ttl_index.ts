@@ -1,9 +1,9 @@
 import { scanBytesMax } from '../../src/base/limits.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
 import { dataRange, ttlIndexKey, ttlIndexEndSecond } from '../../src/storage/keys.js';
-import { nextStart } from '../../src/storage/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { readExpiresAtMs, mayExpire, rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
+import { pagesIn } from '../../src/storage/scan_options.js';
 import { indexEntriesPerTtl, pageRowsMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import type { ShardState } from '../shard/shard_state.js';
@@ -87,11 +87,9 @@ export function expirySecond(expiresAtMs: number): number {
 export async function rebuildTtlIndex(engine: Engine, ttlIndex: TtlIndex, shard: Shard): Promise<void> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
   const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeaderBytesMax };
-  for (let next: Buffer | null = start; next !== null;) {
-    const page = await engine.scan({ start: next, end, ...limits, reverse: false });
+  for await (const page of pagesIn(engine, { start, end, ...limits })) {
     const batch = engine.newBatch();
     for (const { key, value } of page.rows) if (mayExpire(value)) ttlIndex.add(batch, key, readExpiresAtMs(value));
     if (batch.count > 0) await engine.write(batch);
-    next = nextStart(page);
   }
 }

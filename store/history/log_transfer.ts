@@ -1,7 +1,7 @@
 import type { EngineView, LoadTarget } from '../../src/storage/engine.js';
 import { sessionKey } from '../../src/storage/keys.js';
-import { cutChunks, nextStart, packedBytes, packRows } from '../../src/storage/packed_rows.js';
-import { valueIn } from '../../src/storage/scan_options.js';
+import { cutChunks, packedBytes, packRows } from '../../src/storage/packed_rows.js';
+import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -23,9 +23,8 @@ export async function* packLog(view: EngineView, shard: Shard, tag: number): Asy
   let count = 0;
   for (const stream of await streamsInView(view, shard.shardId)) {
     const { start, end } = streamRange(shard.keyspaceId, stream);
-    for (let next: Buffer | null = stream.after < stream.upTo ? start : null; next !== null;) {
-      const page = await view.scan({ start: next, end, limit: pageRowsMax, maxBytes: snapshotPageBytesMax });
-      next = nextStart(page);
+    if (stream.after >= stream.upTo) continue;
+    for await (const page of pagesIn(view, { start, end, limit: pageRowsMax, maxBytes: snapshotPageBytesMax })) {
       const rows = page.rows.filter((row) => affectsSpan(row, shard));
       const packed = Buffer.allocUnsafe(packedBytes(rows, skip));
       packRows(packed, 0, rows, tag, skip);
@@ -33,7 +32,7 @@ export async function* packLog(view: EngineView, shard: Shard, tag: number): Asy
       // An inherited stream can have long runs of other shards' changes. An empty chunk keeps the transfer
       // from timing out meanwhile.
       if (rows.length > 0) yield* cutChunks(packed, snapshotChunkBytesMax);
-      else if (next !== null) yield packed;
+      else if (page.more) yield packed;
     }
   }
   return count;

@@ -1,7 +1,7 @@
-import { endOfPrefix, keyAfter } from '../../src/model/encoded_key.js';
+import { endOfPrefix } from '../../src/model/encoded_key.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
-import { valueIn } from '../../src/storage/scan_options.js';
+import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import { type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import { catalogPageRowsMax, pageBytesMax } from '../limits.js';
 
@@ -71,13 +71,9 @@ export class StoredCatalog {
       const header = await valueIn(view, headerKey);
       if (header === null) return null;
       const rows: CatalogRow[] = [];
-      const limits = { end: rowsEnd, limit: catalogPageRowsMax, maxBytes: pageBytesMax, reverse: false };
-      for (let start = rowPrefix; ;) {
-        const page = await view.scan({ start, ...limits });
+      const scan = { start: rowPrefix, end: rowsEnd, limit: catalogPageRowsMax, maxBytes: pageBytesMax };
+      for await (const page of pagesIn(view, scan)) {
         for (const { key, value } of page.rows) rows.push({ key: key.subarray(rowPrefix.length), value });
-        const last = page.rows.at(-1);
-        if (!page.more || last === undefined) break;
-        start = keyAfter(last.key);
       }
       const catalog = { ...CatalogUpdate.decode(header), rows };
       return catalog.rowCount === rows.length ? catalog : null;

@@ -4,8 +4,7 @@ import { continueCrc32 } from '../../src/consensus/log/crc32.js';
 import { scrubBytesPerSecondMin } from '../../src/base/limits.js';
 import { type EngineView, isCorruptionError } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, type RowRange, sessionRange } from '../../src/storage/keys.js';
-import { nextStart } from '../../src/storage/packed_rows.js';
-import { valueIn } from '../../src/storage/scan_options.js';
+import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 import { isExpired } from '../../src/net/wire/row_codec.js';
@@ -190,15 +189,13 @@ async function sumRange(
     }
     return isChanged;
   };
-  for (let next: Buffer | null = start; next !== null;) {
-    const page = await view.scan({ start: next, end, ...limits });
+  for await (const page of pagesIn(view, { start, end, ...limits })) {
     let bytes = 0;
     for (const { key, value } of page.rows) {
       bytes += key.length + value.length;
       if (!addChanges(key) && !changes.hides(key)) add(key, value);
     }
-    next = nextStart(page);
-    if (next !== null) await throttle(bytes);
+    if (page.more) await throttle(bytes);
   }
   addChanges(null);
 }

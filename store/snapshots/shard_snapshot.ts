@@ -13,8 +13,8 @@ import {
   sessionRange,
   readShardId,
 } from '../../src/storage/keys.js';
-import { nextStart, packedEnd } from '../../src/storage/packed_rows.js';
-import { valueIn } from '../../src/storage/scan_options.js';
+import { packedEnd } from '../../src/storage/packed_rows.js';
+import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { StagedSnapshot, StateSnapshot } from '../../src/consensus/host/host.js';
@@ -198,11 +198,8 @@ async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncItera
 
 /** All rows of a range, read in pages. */
 export async function* rowsIn(engine: Engine, { start, end }: RowRange): AsyncIterable<Row> {
-  for (let next: Buffer | null = start; next !== null;) {
-    const page = await engine.scan({ start: next, end, limit: pageRowsMax, maxBytes: scanBytesMax, reverse: false });
+  for await (const page of pagesIn(engine, { start, end, limit: pageRowsMax, maxBytes: scanBytesMax }))
     yield* page.rows;
-    next = nextStart(page);
-  }
 }
 
 /** Passes the chunks on in order, a few at a time. Rejects with the first failure. */

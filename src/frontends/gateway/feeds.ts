@@ -1,3 +1,4 @@
+import { divideBySize } from '../../base/chunks.js';
 import { parseBounds } from '../../client/core/arguments.js';
 import type { LoggedChange } from '../../client/core/history/change_reader.js';
 import type { KeyChange } from '../../client/core/watch/watch_part.js';
@@ -99,17 +100,5 @@ function sizeOf({ key, sortKey, endSortKey, entry }: Change): number {
 
 /** Divides changes among responses. There is always at least one. */
 function divide(all: readonly Change[]): Change[][] {
-  let part: Change[] = [];
-  const parts = [part];
-  let partBytes = 0;
-  for (const change of all) {
-    const bytes = sizeOf(change);
-    if (part.length > 0 && partBytes + bytes > responseBytesMax) {
-      parts.push((part = []));
-      partBytes = 0;
-    }
-    part.push(change);
-    partBytes += bytes;
-  }
-  return parts;
+  return all.length === 0 ? [[]] : [...divideBySize(all, sizeOf, responseBytesMax)];
 }

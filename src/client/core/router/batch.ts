@@ -1,4 +1,5 @@
 import { must } from '../../../base/assert.js';
+import { divideBySize } from '../../../base/chunks.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
 import {
   type AbsenceStamps,
@@ -38,19 +39,8 @@ export function toBatchItem<T>(core: ClientCore, key: Buffer, content: T, bytes 
 }
 
 /** Splits the items into chunks that each fit into one command. */
-function* splitIntoChunks<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]> {
-  let chunk: BatchItem<T>[] = [];
-  let bytes = 0;
-  for (const item of items) {
-    if (chunk.length >= commandOpsMax || (chunk.length > 0 && bytes + item.bytes > commandBytesMax)) {
-      yield chunk;
-      chunk = [];
-      bytes = 0;
-    }
-    chunk.push(item);
-    bytes += item.bytes;
-  }
-  if (chunk.length > 0) yield chunk;
+function splitIntoChunks<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]> {
+  return divideBySize(items, ({ bytes }) => bytes, commandBytesMax, commandOpsMax);
 }
 
 /** An operation that has been created but not yet submitted, and its result. */

@@ -1,3 +1,4 @@
+import { divideBySize } from '../../../base/chunks.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { sleep, within } from '../../../base/runtime.js';
 import type { EncodedRange, Settlement, TransactionId } from '../../../gen/skerry/v1/kv.js';
@@ -68,20 +69,12 @@ export class LockReleaser {
   #flushPending(): void {
     const pending = this.#pending;
     this.#pending = [];
-    for (let from = 0; from < pending.length;) {
-      let keys = 0;
-      let to = from;
-      for (; to < pending.length; to++) {
-        keys += pending[to]?.settlements.length ?? 0;
-        if (to > from && keys > resolveBatchKeysMax) break;
-      }
-      const batch = pending.slice(from, to);
+    for (const batch of divideBySize(pending, ({ settlements }) => settlements.length, resolveBatchKeysMax)) {
       const notify = (isResolved: boolean): void => batch.forEach(({ done }) => done(isResolved));
       this.#resolveNow(batch.flatMap(({ settlements }) => settlements)).then(
         () => notify(true),
         () => notify(false),
       );
-      from = to;
     }
   }
 
