@@ -1,4 +1,5 @@
 import { status, type StatusObject } from '@grpc/grpc-js';
+import { snakeCase } from '../../base/config/config_schema.js';
 import type { SkerryError, SkerryErrorCode } from '../../client/errors.js';
 import { toErrorStatus } from '../../net/transport/port/error_status.js';
 import { statusTextBytesMax } from './limits.js';
@@ -70,7 +71,7 @@ function buildStatus(error: SkerryError, isWrite: boolean): StatusObject {
   for (const [name, value] of Object.entries<unknown>(fields)) {
     const isScalar = typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean';
     if (!isScalar || name === 'kind' || name === 'maybeApplied') continue;
-    metadata[toSnakeCase(name)] = shorten(inRequestTerms(String(value)));
+    metadata[snakeCase(name)] = shorten(inRequestTerms(String(value)));
   }
   const { retryAfterMs } = error.details;
   const delayMs = typeof retryAfterMs === 'number' && !mayBeApplied ? retryAfterMs : undefined;
@@ -84,10 +85,6 @@ export function isOutcomeUnknown({ code, details }: SkerryError): boolean {
 
 function renameOptions(text: string): string {
   return text.replace(optionNames, (found) => requestFields.get(found.split(' ')[0] ?? '') ?? found);
-}
-
-function toSnakeCase(name: string): string {
-  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
 /** The conversion also replaces unpaired surrogates, which grpc-js cannot encode. */

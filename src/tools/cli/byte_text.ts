@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import type { KeyEntry } from '../../client/index.js';
 import { formatKey } from '../../model/text_form/keys.js';
 import { codecTags } from '../../model/text_form/values.js';
+import { asBuffer } from '../../net/wire/generated_messages.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import { formatStoredValue } from './value_codecs.js';
@@ -37,10 +38,7 @@ export function bytesToJson<Name extends string>(
   const entries = Object.entries<Uint8Array>(fields);
   const encoding = !base64 && entries.every(([, bytes]) => isUtf8(bytes)) ? 'utf8' : 'base64';
   const texts = Object.fromEntries(
-    entries.map(([name, bytes]) => [
-      name,
-      Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(encoding),
-    ]),
+    entries.map(([name, bytes]) => [name, asBuffer(bytes).toString(encoding)]),
   ) as Record<Name, string>;
   return encoding === 'utf8' ? texts : { ...texts, encoding };
 }

@@ -73,37 +73,25 @@ export function duration(text: string): number {
   return durationMs;
 }
 
+/** The flags of a connection, each with its help and its environment variable. */
+const connectionFlags = [
+  ['--placement <members>', 'placement members as host:port,host:port', 'SKERRY_PLACEMENT'],
+  ['--database <directory>', 'directory of an embedded database, instead of --placement', 'SKERRY_DATABASE'],
+  ['--token <token>', 'access token; prefer the environment variable, which other users cannot see', 'SKERRY_TOKEN'],
+  ['--tls-ca <file>', 'connect with TLS, and verify servers against these CA certificates', 'SKERRY_TLS_CA'],
+  ['--tls-cert <file>', 'client certificate', 'SKERRY_TLS_CERT'],
+  [
+    '--tls-key <file>',
+    'private key of the client certificate; if it is encrypted, set SKERRY_TLS_PASSPHRASE',
+    'SKERRY_TLS_KEY',
+  ],
+  ['--tls-servername <name>', 'name to expect in server certificates instead of the host', 'SKERRY_TLS_SERVERNAME'],
+  ['--tls', 'connect with TLS, using --tls-ca or the CAs that Node.js trusts', 'SKERRY_TLS'],
+] as const;
+
 export function addCommonOptions(program: Command): Command {
+  for (const [flag, help, variable] of connectionFlags) program.addOption(new Option(flag, help).env(variable));
   return program
-    .addOption(new Option('--placement <members>', 'placement members as host:port,host:port').env('SKERRY_PLACEMENT'))
-    .addOption(
-      new Option('--database <directory>', 'directory of an embedded database, instead of --placement').env(
-        'SKERRY_DATABASE',
-      ),
-    )
-    .addOption(
-      new Option('--token <token>', 'access token; prefer the environment variable, which other users cannot see').env(
-        'SKERRY_TOKEN',
-      ),
-    )
-    .addOption(
-      new Option('--tls-ca <file>', 'connect with TLS, and verify servers against these CA certificates').env(
-        'SKERRY_TLS_CA',
-      ),
-    )
-    .addOption(new Option('--tls-cert <file>', 'client certificate').env('SKERRY_TLS_CERT'))
-    .addOption(
-      new Option(
-        '--tls-key <file>',
-        'private key of the client certificate; if it is encrypted, set SKERRY_TLS_PASSPHRASE',
-      ).env('SKERRY_TLS_KEY'),
-    )
-    .addOption(
-      new Option('--tls-servername <name>', 'name to expect in server certificates instead of the host').env(
-        'SKERRY_TLS_SERVERNAME',
-      ),
-    )
-    .addOption(new Option('--tls', 'connect with TLS, using --tls-ca or the CAs that Node.js trusts').env('SKERRY_TLS'))
     .addOption(new Option('--output <format>', 'how to print results').choices(['table', 'json']).default('table'))
     .option('--timeout <ms>', 'timeout of one operation', milliseconds(1), 10_000);
 }

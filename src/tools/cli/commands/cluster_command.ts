@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse, HealthWarning } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { exitCodes } from '../command_errors.js';
 import { describePartitioning, keyspaceViews } from './keyspace_command.js';
@@ -13,12 +13,6 @@ import { settingsCommand } from './settings_command.js';
 import { plural } from '../../../base/plural.js';
 
 export type ClusterReport = ReturnType<typeof clusterView>;
-
-interface HealthIssue {
-  readonly problem: string;
-  /** The command that fixes the problem or shows more detail. It is empty if an older server gave none. */
-  readonly command: string;
-}
 
 /**
  * `sound` means healthy, and is kept because scripts depend on it. `not known yet` means that some stores
@@ -56,21 +50,22 @@ export function clusterView(status: GetClusterStatusResponse) {
     shardsUnderReplicated: status.shardsUnderReplicated,
     operatorsRunning: status.operatorsRunning,
     health: classifyHealth(status),
-    findings: status.findings.map((problem, i): HealthIssue => ({ problem, command: status.cures[i] ?? '' })),
+    // An older server gives no commands.
+    findings: status.findings.map((problem, i): HealthWarning => ({ problem, command: status.cures[i] ?? '' })),
     /** Conditions that need attention but leave the cluster healthy. */
-    warnings: status.warnings.map(({ problem, command }): HealthIssue => ({ problem, command })),
+    warnings: status.warnings.map(({ problem, command }): HealthWarning => ({ problem, command })),
     /** True if the cluster has no TLS and is reachable from other machines. */
     insecure: status.insecure,
   };
 }
 
-const issueColumns: readonly Column<HealthIssue>[] = [
+const issueColumns: readonly Column<HealthWarning>[] = [
   { title: 'PROBLEM', value: (f) => f.problem },
   { title: 'COMMAND', value: (f) => f.command },
 ];
 
 /** Returns the problems to display. Warnings and an insecure setup are listed, but are not unhealthy. */
-function listIssues({ findings, warnings, insecure }: ClusterReport): readonly HealthIssue[] {
+function listIssues({ findings, warnings, insecure }: ClusterReport): readonly HealthWarning[] {
   const listed = [...findings, ...warnings.map((one) => ({ ...one, problem: `warning: ${one.problem}` }))];
   if (!insecure) return listed;
   const problem = 'insecure: there is no TLS, so anyone who can reach a port has full control of the cluster';

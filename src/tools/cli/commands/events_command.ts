@@ -3,14 +3,12 @@ import { eventKinds } from '../../../model/event_kinds.js';
 import type { ClusterEvent } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, duration, wholeNumber } from '../command_context.js';
 import { type Column, message, printRows, wantsJson } from '../output.js';
-import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
+import { parseStoreName, resolveStoreId, storeNameHelp } from '../store_argument.js';
+import type { FilterFlags } from './activity_text.js';
 
-interface EventFlags {
+interface EventFlags extends Omit<FilterFlags, 'keyspace'> {
   readonly since?: number;
   readonly kind?: string;
-  readonly store?: StoreName;
-  readonly shard?: number;
-  readonly limit: number;
 }
 
 export function eventView({ timeMs, ...event }: ClusterEvent): Omit<ClusterEvent, 'timeMs'> & { time: string } {
