@@ -79,7 +79,7 @@ function measureChange(cluster: SimCluster, { cause }: Change): Figures {
   const earlier = cluster.finished.length;
   cause(cluster);
   const alive = [...cluster.stores.values()].filter((store) => store.alive);
-  const bytesOn = (storeId: number): number => cluster.view.storeUsage(storeId).bytes;
+  const bytesOn = (storeId: number): number => cluster.view.usage.on(storeId).bytes;
   const total = sum([...cluster.stores.keys()].map(bytesOn));
   const capacity = sum(alive.map(({ capacityBytes }) => capacityBytes));
   const shareOf = (capacityBytes: number): number => (total * capacityBytes) / capacity;

@@ -28,10 +28,10 @@ interface Sample {
  * speeds.
  */
 export class DrainWatch {
-  readonly #view: Pick<ClusterView, 'state' | 'leaders' | 'storeUsage' | 'nowMs'>;
+  readonly #view: Pick<ClusterView, 'state' | 'leaders' | 'usage' | 'nowMs'>;
   readonly #samples = new Map<number, Sample[]>();
 
-  constructor(view: Pick<ClusterView, 'state' | 'leaders' | 'storeUsage' | 'nowMs'>) {
+  constructor(view: Pick<ClusterView, 'state' | 'leaders' | 'usage' | 'nowMs'>) {
     this.#view = view;
   }
 
@@ -73,7 +73,7 @@ export class DrainWatch {
 
   #measureLoad(storeId: number): DrainLoad {
     const { state, leaders } = this.#view;
-    const { bytes } = this.#view.storeUsage(storeId);
+    const { bytes } = this.#view.usage.on(storeId);
     return { leaders: leaders.countOn(storeId), replicas: state.shards.idsOn(storeId).size, bytes };
   }
 }

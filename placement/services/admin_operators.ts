@@ -33,8 +33,7 @@ import { voterStores } from './zone_warnings.js';
  * starts, so that the next placement leader can resume it. If the operator fails, the command that records
  * its end restores the previous override.
  */
-interface RequestedChange {
-  readonly plan: OperatorPlan;
+interface RequestedChange extends Pick<OperatorPlan, 'kind' | 'steps'> {
   readonly request?: ReplicaRequest;
 }
 
@@ -80,7 +79,7 @@ function checkChange({ work: { view } }: LeaderContext, shard: ShardRecord, chan
   }
   if (isJointShard(shard)) rejectPrecondition('JOINT', `shard ${shardId} is in a joint configuration`);
   const change = changeFor(shard);
-  const loss = findQuorumLoss(view, shard, toVoterChange(change.plan));
+  const loss = findQuorumLoss(view, shard, toVoterChange(change));
   if (loss !== null) throw quorumAtRisk(shardId, loss);
   return change;
 }
@@ -90,7 +89,7 @@ function quorumAtRisk(shardId: number, { reason, storeIds }: QuorumLoss): TypedF
   return new TypedFailure(failedPrecondition('QUORUM_AT_RISK', message, storeIds));
 }
 
-function toVoterChange({ steps }: OperatorPlan): VoterChange {
+function toVoterChange({ steps }: RequestedChange): VoterChange {
   const promote = steps.flatMap((step) => stepEffect(step).promotes ?? []);
   return { promote, remove: computePlanEffect({ steps }).removes };
 }
@@ -109,7 +108,7 @@ export async function planReplicaChange(
   let changeFor = moveReplica(ctx, removeStoreId, addStoreId);
   if (removeStoreId === 0) changeFor = addReplica(ctx, addStoreId, learner);
   else if (addStoreId === 0) changeFor = removeReplica(ctx, removeStoreId);
-  const { plan } = checkChange(ctx, shard, changeFor);
+  const plan = checkChange(ctx, shard, changeFor);
   const { promote, remove } = toVoterChange(plan);
   const before = voterStores(view, shard);
   const after = [
@@ -173,7 +172,7 @@ async function begin(ctx: LeaderContext, shard: ShardRecord, change: RequestedCh
   const { member, work, caller } = ctx;
   const { controller } = work.planner;
   const { user } = caller.author;
-  const admission = controller.admit({ ...change.plan, ...(user !== '' && { user }) }, 'record');
+  const admission = controller.admit({ ...buildAdminPlan(shard, change), ...(user !== '' && { user }) }, 'record');
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
   const desired = toDesiredReplicas(ctx, shard, change.request);
@@ -299,7 +298,7 @@ function countVoters(shard: ShardRecord): number {
   return shard.replicas.filter((r) => r.role === ReplicaRole.VOTER).length;
 }
 
-function buildAdminPlan(shard: ShardRecord, kind: string, steps: readonly Step[]): OperatorPlan {
+function buildAdminPlan(shard: ShardRecord, { kind, steps }: RequestedChange): OperatorPlan {
   return { shardId: shard.shardId, kind, source: 'admin', steps, reason: 'requested by an administrator' };
 }
 
@@ -313,14 +312,12 @@ export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean
     }
     if (learner) {
       return {
-        plan: buildAdminPlan(shard, 'add-learner', [{ kind: 'addLearner', storeId, replicaId: 0 }]),
+        kind: 'add-learner',
+        steps: [{ kind: 'addLearner', storeId, replicaId: 0 }],
         request: { addLearnerOn: storeId },
       };
     }
-    return {
-      plan: buildAdminPlan(shard, 'add-replica', addSteps(storeId)),
-      request: { voters: countVoters(shard) + 1 },
-    };
+    return { kind: 'add-replica', steps: addSteps(storeId), request: { voters: countVoters(shard) + 1 } };
   };
 }
 
@@ -330,15 +327,14 @@ export function moveReplica(ctx: LeaderContext, fromStoreId: number, toStoreId: 
     checkNewHolder(ctx, shard, toStoreId, fromStoreId);
     if (replica.role === ReplicaRole.VOTER) {
       const loads = storeLoads(ctx.work.view, ctx.work.planner.table);
-      return {
-        plan: buildAdminPlan(shard, 'move-replica', moveSteps(ctx.work.view, shard, fromStoreId, toStoreId, loads)),
-      };
+      return { kind: 'move-replica', steps: moveSteps(ctx.work.view, shard, fromStoreId, toStoreId, loads) };
     }
     return {
-      plan: buildAdminPlan(shard, 'move-replica', [
+      kind: 'move-replica',
+      steps: [
         { kind: 'addLearner', storeId: toStoreId, replicaId: 0 },
         { kind: 'removePeer', storeId: fromStoreId, replicaId: replica.replicaId },
-      ]),
+      ],
       request: { addLearnerOn: toStoreId, removeLearnerOn: fromStoreId },
     };
   };
@@ -352,11 +348,8 @@ export function removeReplica(ctx: LeaderContext, storeId: number): ChangeFor {
       rejectPrecondition('LAST_REPLICA', `shard ${shard.shardId} has no other voter`);
     const loads = storeLoads(ctx.work.view, ctx.work.planner.table);
     return {
-      plan: buildAdminPlan(
-        shard,
-        'remove-replica',
-        removeSteps(ctx.work.view, shard, storeId, replica.replicaId, loads),
-      ),
+      kind: 'remove-replica',
+      steps: removeSteps(ctx.work.view, shard, storeId, replica.replicaId, loads),
       request: { ...(isVoter && { voters: countVoters(shard) - 1 }), removeLearnerOn: storeId },
     };
   };
@@ -371,7 +364,8 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
     return {
       // The first step waits until the learner has caught up, because a lagging voter would slow down the
       // quorum.
-      plan: buildAdminPlan(shard, 'promote-learner', addSteps(storeId, replica.replicaId)),
+      kind: 'promote-learner',
+      steps: addSteps(storeId, replica.replicaId),
       request: { voters: countVoters(shard) + 1, removeLearnerOn: storeId },
     };
   };
@@ -388,12 +382,12 @@ export function transferLeader(ctx: LeaderContext, storeId: number): ChangeFor {
       const problem = `store ${storeId} has ${labelsText(never)}, which the keyspace's policy lists in never_lead`;
       rejectPrecondition('NEVER_LEADS', `${problem}: choose another store, or change the policy`);
     }
-    return { plan: buildAdminPlan(shard, 'transfer-leader', [{ kind: 'transferLeader', storeId }]) };
+    return { kind: 'transfer-leader', steps: [{ kind: 'transferLeader', storeId }] };
   };
 }
 
-export function releaseShard(shard: ShardRecord): RequestedChange {
-  return { plan: buildAdminPlan(shard, releaseKind, []) };
+export function releaseShard(): RequestedChange {
+  return { kind: releaseKind, steps: [] };
 }
 
 export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFor {
@@ -406,7 +400,7 @@ export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFo
       rejectPrecondition('NOT_MERGEABLE', `${problem}: change the policy, or remove the override`);
     }
     const step: Step = { kind: 'mergeShards', targetShardId, version: shard.epoch.version };
-    return { plan: buildAdminPlan(shard, 'merge-shards', [step]) };
+    return { kind: 'merge-shards', steps: [step] };
   };
 }
 
@@ -422,7 +416,7 @@ export function splitShard(ctx: LeaderContext, splitKey: Buffer): ChangeFor {
       newReplicaIds: shard.replicas.map(() => 0),
       version: shard.epoch.version,
     };
-    return { plan: buildAdminPlan(shard, 'split-shard', [step]) };
+    return { kind: 'split-shard', steps: [step] };
   };
 }
 

@@ -24,7 +24,7 @@ import { readSlowMarks } from '../state/slow_marks.js';
 import type { ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { readGrowthPhase } from '../state/growth_phase.js';
-import { StoreUsage, type Usage } from './store_use.js';
+import { StoreUsage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
 import { FlappingStores } from './flapping_stores.js';
 
@@ -112,7 +112,8 @@ export class ClusterView {
   readonly #statuses = new IdMap<ShardStatus>();
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
   readonly #quarantined = new Map<number, QuarantinedReplica>();
-  readonly #use = new StoreUsage();
+  /** The total size and load of the shards on each store. Only the view changes it. */
+  readonly usage = new StoreUsage();
   readonly #clocks = new WallClocks();
   readonly #disks = new DiskPressure();
   readonly #flapping = new FlappingStores();
@@ -185,7 +186,7 @@ export class ClusterView {
     if (!this.#observations.has(storeId)) this.#noteFirstReport();
     this.#observations.set(storeId, { report, atMs: this.#now, heardAtMs: this.#now, sessionEndedAtMs: null });
     this.#links = null;
-    this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
+    this.#disks.recordReport(storeId, report, this.usage.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
     const reported = [...report.quarantined, ...report.contradicted];
     const named = new Set(reported.map((r) => r.replicaId));
@@ -327,10 +328,10 @@ export class ClusterView {
     const shard = this.state.shards.get(shardId);
     const status = this.#statuses.get(shardId);
     if (shard === undefined || status === undefined) {
-      this.#use.forget(shardId);
+      this.usage.forget(shardId);
       return;
     }
-    this.#use.count(shardId, {
+    this.usage.count(shardId, {
       replicas: shard.replicas,
       leaderStoreId: this.leaders.get(shardId)?.leaderStoreId ?? 0,
       bytes: status.approximateBytes,
@@ -346,16 +347,6 @@ export class ClusterView {
     return changed;
   }
 
-  /** Returns the total size and load of the shards on a store. */
-  storeUsage(storeId: number): Usage {
-    return this.#use.on(storeId);
-  }
-
-  /** The shards whose load on the store is worth balancing. */
-  busyShardsOn(storeId: number): ReadonlySet<number> {
-    return this.#use.busyOn(storeId);
-  }
-
   /** Operations per second that the shard's leader serves. */
   shardOpsPerSecond(shardId: number): number {
     const status = this.#statuses.get(shardId);
@@ -366,7 +357,7 @@ export class ClusterView {
   isHot(shardId: number): boolean {
     const work = this.shardOpsPerSecond(shardId);
     if (work < hotShardOpsMin) return false;
-    return work >= hotShardShare * this.#use.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
+    return work >= hotShardShare * this.usage.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
   }
 
   /** What the administrator wants for the shard. Every decision about its replicas starts here. */
@@ -519,7 +510,7 @@ export class ClusterView {
   /** Whether replicas should move off the store's disk. `replicaBytes` excludes those that are leaving. */
   needsDiskRelief(storeId: number, replicaBytes: number): boolean {
     const report = this.isConnected(storeId) ? this.report(storeId) : undefined;
-    const bytes = { now: this.#use.on(storeId).bytes, planned: replicaBytes };
+    const bytes = { now: this.usage.on(storeId).bytes, planned: replicaBytes };
     return report !== undefined && this.#disks.needsRelief(storeId, report, bytes, this.#now);
   }
 
@@ -598,7 +589,7 @@ export class ClusterView {
   forgetShard(shardId: number): void {
     this.#statuses.delete(shardId);
     this.#heldLoads.delete(shardId);
-    this.#use.forget(shardId);
+    this.usage.forget(shardId);
     this.leaders.forget(shardId);
     this.census.count(shardId);
   }

@@ -1,12 +1,11 @@
-import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { TimerHandle } from '../../src/base/runtime.js';
 import { timelineVersion } from '../../src/model/cluster_version.js';
 import { noKey, rangesOverlap } from '../../src/model/encoded_key.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { HistoryOp, type RestoredSpan, RestoredSpans } from '../../src/gen/skerry/v1/history.js';
 import { asBuffer, decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
-import { decodeErrorResult, decodeResult, encodeOp, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
-import type { Forward } from '../kv/forward_call.js';
+import { OpKind } from '../../src/net/wire/kv_codec.js';
+import { callLeader, type LeaderAccess } from '../kv/forward_call.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { needsTimeline } from '../shard/apply_timeline.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -16,12 +15,10 @@ import { timelineCheckMs, timelineRequestsMax } from './limits.js';
 
 const rowKey = storeKey('restored');
 
-interface Options extends Pick<StoreParts, 'storeId' | 'runtime' | 'logger' | 'engine' | 'raftLog' | 'clusterVersion'> {
+interface Options
+  extends LeaderAccess, Pick<StoreParts, 'runtime' | 'logger' | 'engine' | 'raftLog' | 'clusterVersion'> {
   readonly ancestry: Pick<StoreParts['ancestry'], 'ownRestore'>;
   readonly replicas: Replicas;
-  /** Executes an operation on this store. */
-  readonly execute: (payload: Buffer) => Promise<Buffer>;
-  readonly forward: Forward;
   readonly fatal: (error: unknown) => void;
 }
 
@@ -119,21 +116,15 @@ export class RestoredReplicas {
   }
 
   #ask(machine: ShardStateMachine, span: RestoredSpan): void {
-    const { storeId, replicas, execute, forward, logger } = this.#options;
+    const { replicas, logger } = this.#options;
     const { shardId, shard } = machine;
     const leaderStoreId = machine.findHost(replicas.group(shardId)?.leaderId() ?? 0);
     if (leaderStoreId === 0 || this.#asking.has(shardId) || this.#asking.size >= timelineRequestsMax) return;
     const startKey = Buffer.compare(span.startKey, shard.startKey) > 0 ? span.startKey : shard.startKey;
     const request = span.position && ({ $case: 'startTimeline', value: span.position } as const);
     const body = encodeGenerated(HistoryOp, { startKey, endKey: span.endKey, prefix: noKey, request });
-    const head = { id: 1, shardId, confVer: 0, version: 0, timeoutMs: placementCallTimeoutMs, consistency: 0 };
-    const payload = encodeOp({ ...head, allowForward: false, kind: OpKind.history, body });
     this.#asking.add(shardId);
-    void (leaderStoreId === storeId ? execute(payload) : forward(leaderStoreId, payload, placementCallTimeoutMs))
-      .then((reply) => {
-        const result = decodeResult(reply);
-        if (result.kind !== ResultKind.history) throw new Error(decodeErrorResult(result.body).message);
-      })
+    void callLeader(this.#options, leaderStoreId, { shardId, kind: OpKind.history, body })
       // The next check repeats the request.
       .catch((err: unknown) => logger.debug({ shardId, err }, 'cannot start a new timeline yet'))
       .finally(() => this.#asking.delete(shardId));

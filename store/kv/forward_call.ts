@@ -1,7 +1,15 @@
+import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { Identity } from '../../src/model/identity.js';
 import { type TypedError, undetermined } from '../../src/model/wire_errors.js';
 import { ForwardError } from '../../src/consensus/host/turn/forwarding.js';
-import { decodeResult, encodeOp, OpKind } from '../../src/net/wire/kv_codec.js';
+import {
+  decodeErrorResult,
+  decodeResult,
+  encodeOp,
+  OpKind,
+  ResultKind,
+  type WireOp,
+} from '../../src/net/wire/kv_codec.js';
 import { type KvCall, opTimeoutMs } from './kv_call.js';
 
 /** Sends an encoded operation to another store, and returns its encoded result. */
@@ -27,4 +35,26 @@ export function forwardCall(forward: Forward, call: KvCall, storeId: number, not
         call.fail(op.kind === OpKind.write && !unsent ? undetermined(op.shardId, storeId) : notLeader);
       },
     );
+}
+
+/** The ways in which a store reaches a leader on its own behalf. */
+export interface LeaderAccess {
+  readonly storeId: number;
+  /** Executes an operation on this store. */
+  readonly execute: (payload: Buffer) => Promise<Buffer>;
+  readonly forward: Forward;
+}
+
+/** Runs an operation of this store at a shard's leader, and returns its result. Rejects with its error. */
+export async function callLeader(
+  { storeId, execute, forward }: LeaderAccess,
+  leaderStoreId: number,
+  op: Pick<WireOp, 'shardId' | 'kind' | 'body'>,
+): Promise<Buffer> {
+  const timeoutMs = placementCallTimeoutMs;
+  const payload = encodeOp({ ...op, id: 1, confVer: 0, version: 0, timeoutMs, consistency: 0, allowForward: false });
+  const reply = await (leaderStoreId === storeId ? execute(payload) : forward(leaderStoreId, payload, timeoutMs));
+  const { kind, body } = decodeResult(reply);
+  if (kind === ResultKind.error) throw new Error(decodeErrorResult(body).message);
+  return body;
 }

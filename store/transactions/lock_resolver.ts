@@ -1,9 +1,10 @@
 import { must } from '../../src/base/assert.js';
 import { BoundedMap } from '../../src/base/bounded_map.js';
+import { divideBySize } from '../../src/base/chunks.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import { decodeKey, encodeKey } from '../../src/model/encoded_key.js';
-import { placementCallTimeoutMs, transactionMsMax } from '../../src/base/limits.js';
+import { transactionMsMax } from '../../src/base/limits.js';
 import {
   type EncodedRange,
   type ReleaseStep,
@@ -12,16 +13,8 @@ import {
   type TransactionId,
 } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import {
-  decodeErrorResult,
-  decodeResult,
-  decodeWriteResult,
-  encodeOp,
-  encodeWriteCommand,
-  OpKind,
-  ResultKind,
-  type WriteResult,
-} from '../../src/net/wire/kv_codec.js';
+import { decodeWriteResult, encodeWriteCommand, OpKind, type WriteResult } from '../../src/net/wire/kv_codec.js';
+import { callLeader, type LeaderAccess } from '../kv/forward_call.js';
 import { lockResolutionsMax, trackedLocksMax, resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -31,15 +24,11 @@ import { toEncodedKey } from '../../src/storage/keys.js';
 import { statusFromResult } from '../../src/net/wire/transaction_status.js';
 import type { StepContent } from './keyed_step.js';
 
-interface LockResolverOptions extends Pick<
-  StoreParts,
-  'clusterId' | 'clusterVersion' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector'
-> {
+interface LockResolverOptions
+  extends
+    LeaderAccess,
+    Pick<StoreParts, 'clusterId' | 'clusterVersion' | 'runtime' | 'logger' | 'members' | 'connector'> {
   readonly replicas: Pick<Replicas, 'ranges' | 'machine' | 'group'>;
-  /** Executes an operation on this store. */
-  readonly execute: (payload: Buffer) => Promise<Buffer>;
-  /** Executes an operation on another store. */
-  readonly forward: (storeId: number, payload: Buffer, timeoutMs: number) => Promise<Buffer>;
 }
 
 /**
@@ -186,26 +175,10 @@ export class LockResolver {
   }
 
   async #send(shardId: number, leaderStoreId: number, step: StepContent): Promise<WriteResult> {
-    const { storeId, execute, forward } = this.#options;
     const transaction = Buffer.from(TransactionStep.encode({ step }).finish());
     const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
-    const payload = encodeOp({
-      id: 1,
-      shardId,
-      confVer: 0,
-      version: 0,
-      timeoutMs: placementCallTimeoutMs,
-      consistency: 0,
-      allowForward: false,
-      kind: OpKind.write,
-      body: encodeWriteCommand({ ...head, transaction }),
-    });
-    const reply = await (leaderStoreId === storeId
-      ? execute(payload)
-      : forward(leaderStoreId, payload, placementCallTimeoutMs));
-    const { kind, body } = decodeResult(reply);
-    if (kind !== ResultKind.write) throw new Error(decodeErrorResult(body).message);
-    return decodeWriteResult(body);
+    const op = { shardId, kind: OpKind.write, body: encodeWriteCommand({ ...head, transaction }) };
+    return decodeWriteResult(await callLeader(this.#options, leaderStoreId, op));
   }
 
   /**
@@ -231,16 +204,6 @@ function isRecord({ lock }: LockConflict): boolean {
 }
 
 /** Groups locks into steps that apply quickly. */
-function* splitIntoChunks(locks: readonly LockConflict[]): Generator<LockConflict[], void> {
-  let chunk: LockConflict[] = [];
-  let bytes = 0;
-  for (const one of locks) {
-    chunk.push(one);
-    bytes += one.lock.write?.value?.length ?? 0;
-    if (chunk.length < resolvedKeysMax && bytes < resolvedBytesMax) continue;
-    yield chunk;
-    chunk = [];
-    bytes = 0;
-  }
-  if (chunk.length > 0) yield chunk;
+function splitIntoChunks(locks: readonly LockConflict[]): Generator<LockConflict[], void> {
+  return divideBySize(locks, ({ lock }) => lock.write?.value?.length ?? 0, resolvedBytesMax, resolvedKeysMax);
 }

@@ -110,7 +110,7 @@ function findRejection(
       sizes.splitWork,
     );
   if (!staysWhole) return 'tooLarge';
-  const storeWork = view.storeUsage(view.findLeader(shard.shardId)?.leaderStoreId ?? 0).work;
+  const storeWork = view.usage.on(view.findLeader(shard.shardId)?.leaderStoreId ?? 0).work;
   const isBusy = sizes.splitWork > 0 && storeWork > busyStoreWork(sizes) * mergedShareMax;
   return isBusy && view.isHot(shard.shardId) ? 'hot' : locationRejection(context, shard, neighbour);
 }

@@ -35,7 +35,7 @@ export function hotShards(context: PlanningContext): Iterable<OperatorPlan> {
       if (source.work <= workLevels.high || cursors.isExhausted) break;
       if (stuck.has(source)) continue;
       const { storeId } = source.store;
-      const shards = [...cursors.iterate(`hot ${storeId}`, view.busyShardsOn(storeId))]
+      const shards = [...cursors.iterate(`hot ${storeId}`, view.usage.busyOn(storeId))]
         .flatMap((shardId) => (plannedShardIds.has(shardId) ? [] : (view.state.shards.get(shardId) ?? [])))
         .sort((a, b) => a.shardId - b.shardId);
       const plan = findTransfer(context, source, shards) ?? relieve(context, source, shards, stores);

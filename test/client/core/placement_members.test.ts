@@ -226,7 +226,7 @@ t.test('a client stays with the responding member when it discovers others', asy
   await members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
   t.strictSame([one.calls(), two.calls()], [2, 0]);
   members.learn(listOf(2, [two.address]));
-  members.rotate(one.address);
+  members.advancePast(one.address);
   await members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
   t.strictSame([one.calls(), two.calls()], [2, 1], 'and with the others when it leaves');
 });

@@ -75,8 +75,8 @@ function reportOf(cluster: SimCluster, before: ReadonlyMap<number, number>, rest
     restAfterMs,
     replicaSpread: spread((id) => after.get(id) ?? 0),
     leaderSpread: spread((id) => cluster.view.leaders.countOn(id)),
-    byteSpread: spread((id) => cluster.view.storeUsage(id).bytes),
-    workSpread: spread((id) => cluster.view.storeUsage(id).work),
+    byteSpread: spread((id) => cluster.view.usage.on(id).bytes),
+    workSpread: spread((id) => cluster.view.usage.on(id).work),
   };
 }
 

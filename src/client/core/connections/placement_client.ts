@@ -168,7 +168,7 @@ export class PlacementClient {
     const resubscribe = (retryAfterMs = 0): void => {
       cancelStream = null;
       if (this.#closed) return;
-      this.members.rotate(member);
+      this.members.advancePast(member);
       const random = this.#runtime.random();
       const pauseMs = Math.max(backoffMs(failures++, retryDelays, random), retryAfterMs * (1 + random / 4));
       timer = this.#runtime.after(pauseMs, subscribe);
@@ -227,7 +227,7 @@ async function findCluster(
   for (let attempt = 0; ; attempt++) {
     const info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
     const isOther = expectedId !== undefined && info.clusterId !== expectedId;
-    if (isOther) members.rotate(members.current);
+    if (isOther) members.advancePast(members.current);
     else members.learn(info.memberList);
     if (info.clusterId !== 0 && !isOther) return info;
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());

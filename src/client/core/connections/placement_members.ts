@@ -31,36 +31,26 @@ export interface CallLimits {
  * Sends calls to the members of the placement service. Any member accepts calls and forwards those that need
  * the leader. A call therefore goes to the member that responded last, and fails over to the next one.
  */
-export class PlacementMembers {
+export class PlacementMembers extends MemberRotation {
   readonly #runtime: Runtime;
   readonly #dial: Dial;
-  readonly #rotation: MemberRotation;
   readonly #channels = new Map<string, RpcChannel>();
   /** The token, if there is one, and the generation, once placement has been recovered. */
   #headers: Headers;
   #closed = false;
 
   constructor(addresses: readonly string[], runtime: Runtime, dial: Dial, token?: string) {
+    super(addresses);
     this.#headers = token === undefined ? {} : { [authorizationKey]: formatAuthorization(token) };
-    this.#rotation = new MemberRotation(addresses);
     this.#runtime = runtime;
     this.#dial = dial;
   }
 
-  get addresses(): readonly string[] {
-    return this.#rotation.addresses;
-  }
-
-  /** The member that the next call goes to. */
-  get current(): string {
-    return this.#rotation.current;
-  }
-
   /** Updates the member list, and closes the connections to removed members. */
-  learn(list: MemberList | undefined): void {
+  override learn(list: MemberList | undefined): void {
     if (list === undefined) return;
-    this.#rotation.learn(list);
-    const { generation } = this.#rotation;
+    super.learn(list);
+    const { generation } = this;
     if (generation > 0) this.#headers = { ...this.#headers, [generationKey]: String(generation) };
     for (const [address, channel] of this.#channels) {
       if (this.addresses.includes(address)) continue;
@@ -130,11 +120,11 @@ export class PlacementMembers {
         if (remainingMs >= memberConnectMs || !reasons.has(address)) reasons.set(address, outcome.reason);
         if (outcome.written && !limits.repeatable) {
           // Send the next call to another member, because this one may still be unresponsive.
-          this.rotate(address);
+          this.advancePast(address);
           throw interruptedError(address, method.path, outcome.reason);
         }
       }
-      this.rotate(address);
+      this.advancePast(address);
       if ((failures + 1) % this.addresses.length !== 0) continue;
       if (mismatch !== null && !hasOwnResponse) throw toSkerryError(mismatch);
       const hintMs = Math.min(retryAfterMs, limits.deadlineMs - this.#runtime.nowMs());
@@ -178,7 +168,7 @@ export class PlacementMembers {
     }
   }
 
-  /** Opens a server stream at the current member. The caller must call rotate() if the stream fails. */
+  /** Opens a server stream at the current member. The caller must call advancePast() if the stream fails. */
   async stream<Request, Reply>(
     method: RpcMethod<Request, Reply>,
     request: Request,
@@ -188,11 +178,6 @@ export class PlacementMembers {
     const channel = this.#channel(this.current);
     if ((await channel.connected(memberConnectMs)) !== null || this.#isClosed()) return null;
     return channel.serverStream(method, request, handlers, this.#headers);
-  }
-
-  /** Moves on from a failed member. If several calls fail at the same member, only the first one rotates. */
-  rotate(from: string): void {
-    this.#rotation.advancePast(from);
   }
 
   // A method prevents type narrowing: close() may have been called during an await.

@@ -103,17 +103,8 @@ export class ChangeFeed {
   }
 
   #openReader({ spans }: FeedPosition, timelines: KnownTimelines, upTo: number): ChangeReader {
-    const { selection, isOrdered, timeoutMs, signal, meter } = this.#request;
-    return new ChangeReader(this.#core, {
-      positions: spans,
-      prefix: selection.prefix,
-      timelines,
-      isOrdered,
-      upTo,
-      timeoutMs,
-      signal,
-      meter,
-    });
+    const { prefix } = this.#request.selection;
+    return new ChangeReader(this.#core, { ...this.#request, positions: spans, prefix, timelines, upTo });
   }
 
   /** Yields the changes that bring all spans to one revision, and returns that position. */
