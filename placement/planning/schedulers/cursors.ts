@@ -32,9 +32,9 @@ export class SchedulerCursors {
   #left = candidatesPerRoundMax;
   #keyspaces: IterableIterator<KeyspaceRecord> | null = null;
 
-  /** Begins a round with a new budget. */
-  refill(): void {
-    this.#left = candidatesPerRoundMax;
+  /** Begins a round with a new budget, or with a share of one. */
+  refill(share = 1): void {
+    this.#left = Math.ceil(share * candidatesPerRoundMax);
   }
 
   /** True if this round has used up its budget. */

@@ -17,13 +17,18 @@ import { leaderRank, neverRank } from '../rules/leader_rank.js';
  * - stores that are much slower than the others (view/slow_stores.ts);
  * - stores to which most others, and so probably the clients, cannot connect (view/store_links.ts);
  * - stores whose clock is wrong (view/wall_clocks.ts).
+ *
+ * The stores share the round's budget equally, so one whose leaders cannot move does not starve the others.
  */
-export function evictLeaders({ view, operators, limits, loads }: PlanningContext): OperatorPlan[] {
+export function evictLeaders({ view, operators, limits, loads, cursors }: PlanningContext): OperatorPlan[] {
   const plans: OperatorPlan[] = [];
-  for (const { store } of loads.values()) {
+  const sources = [...loads.values()].flatMap(({ store }) => {
     const reason = evictionReason(view, store);
-    if (reason === null) continue;
-    for (const shardId of view.leaders.ledBy(store.storeId)) {
+    return reason === null ? [] : [{ store, reason }];
+  });
+  for (const { store, reason } of sources) {
+    cursors.refill(1 / sources.length);
+    for (const shardId of cursors.iterate(`evict ${store.storeId}`, view.leaders.ledBy(store.storeId))) {
       if (plans.length >= operatorsPerRoundMax) return plans;
       const shard = view.state.shards.get(shardId);
       if (shard === undefined || operators.onShard(shardId) !== undefined || isJointShard(shard)) continue;
