@@ -9,7 +9,6 @@ import type { LeaderWork } from './leader/leader_work.js';
 import { PacedRegistry } from './paced_registry.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
 import { isFrozen, listMirrors, type NamedMirror } from './view/mirror_reports.js';
-import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
@@ -142,11 +141,11 @@ function keyspaceMetrics({ counter, gauge }: Meter, member: PlacementMember): vo
     };
     to(`keyspace_${name}`, help, values, ['keyspace']);
   };
-  const size = (field: keyof KeyspaceSize, help: string): void =>
-    add(gauge, field, help, ({ view }, id) => measureKeyspace(view, id)[field]);
+  const size = (field: 'bytes' | 'keys', help: string): void =>
+    add(gauge, field, help, ({ view }, id) => view.census.keyspace(id)[field]);
   size('bytes', 'Approximate size of a keyspace, counted once regardless of the replica count.');
   size('keys', 'Approximate number of keys in a keyspace.');
-  size('shards', 'Shards of a keyspace.');
+  add(gauge, 'shards', 'Shards of a keyspace.', ({ view }, id) => view.state.shards.countShards(id));
   const total = (name: string, field: keyof RequestCounts, help: string): void =>
     add(counter, `${name}_total`, help, ({ monitor }, id) => monitor.activity.keyspaceTotals.get(id)?.[field] ?? 0);
   total('reads', 'reads', 'Reads and scans of a keyspace.');

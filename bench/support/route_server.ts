@@ -57,12 +57,13 @@ export async function startRouteServer(addresses: string[], shards: number, stor
     const { replicaId, storeId } = must(replicas[0], 'a replica');
     leaders.set(shardId, { leaderReplicaId: replicaId, leaderStoreId: storeId, term: 6 });
   }
-  const feed = new RouteFeed(
-    { runtime, paced: new PacedWork(runtime) },
-    () => state,
+  const feed = new RouteFeed({
+    runtime,
+    paced: new PacedWork(runtime),
+    state: () => state,
     leaders,
-    () => MemberList.create(),
-  );
+    memberList: () => MemberList.create(),
+  });
   const service = wire.PlacementService;
   const info = await real.members.call(service.getClusterInfo, {}, { deadlineMs, repeatable: true });
   let sentBytes = 0;

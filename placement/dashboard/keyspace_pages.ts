@@ -9,7 +9,6 @@ import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import { rowsShownMax } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
-import { measureKeyspace } from '../view/keyspace_sizes.js';
 import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../view/mirror_reports.js';
 import type { PageContext, PageQuery } from './page_query.js';
 import { buildPolicyRows } from './policy_rows.js';
@@ -54,7 +53,9 @@ function summarizer({
     name,
     isHash: partitioning === Partitioning.HASH,
     replicas: replicaCount,
-    ...measureKeyspace(view, keyspaceId),
+    shards: view.state.shards.countShards(keyspaceId),
+    bytes: view.census.keyspace(keyspaceId).bytes,
+    keys: view.census.keyspace(keyspaceId).keys,
     quotaBytes: limits?.storageBytes ?? 0,
     rateLimit: limits?.requestsPerSecond ?? 0,
     readsPerS: loads.get(keyspaceId)?.reads ?? 0,

@@ -144,13 +144,14 @@ export class PlacementMember {
     this.#machine = machine;
     this.#peerAddresses = new PeerAddresses(options);
     const paced = (this.paced = new PacedWork(runtime));
-    this.feed = new RouteFeed(
-      { runtime, paced },
-      () => machine.state,
-      this.leaders,
-      () => this.memberList(),
-      options.hasSpareCapacity,
-    );
+    this.feed = new RouteFeed({
+      runtime,
+      paced,
+      state: () => machine.state,
+      leaders: this.leaders,
+      memberList: () => this.memberList(),
+      hasSpareCapacity: options.hasSpareCapacity,
+    });
     this.waiters = new Waiters(runtime);
     this.proposer = new Proposer(group, () => this.leaderAddress());
     this.generationCheck = new GenerationCheck({

@@ -52,10 +52,6 @@ export class ClusterMonitor {
     this.slowRequests.record(storeId, store?.incarnation ?? 0, activity.slowRequests);
   }
 
-  sessionEnded(storeId: number): void {
-    this.activity.forgetStore(storeId);
-  }
-
   stateChanged(changes: StateChanges): void {
     const { state } = this.view;
     for (const storeId of changes.stores) {

@@ -4,7 +4,6 @@ import type { Allowances, KeyspaceAllowance } from '../../src/gen/skerry/v1/plac
 import { quotaSizesWaitMs } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { measureKeyspace } from '../view/keyspace_sizes.js';
 import { divideRate, type RateDemand } from './rate_shares.js';
 
 interface LimitedKeyspace {
@@ -95,7 +94,7 @@ export class KeyspaceAllowances {
         name,
         storageBytes: limits?.storageBytes ?? 0,
         requestsPerSecond: limits?.requestsPerSecond ?? 0,
-        usedBytes: measureKeyspace(this.#view, keyspaceId).bytes,
+        usedBytes: this.#view.census.keyspace(keyspaceId).bytes,
         admittedPerSecond: rates.reduce((sum, rate) => sum + rate.admittedPerSecond, 0),
         throttledPerSecond: rates.reduce((sum, rate) => sum + rate.throttledPerSecond, 0),
       };

@@ -144,13 +144,12 @@ export class LeaderWork {
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
-    const feeds = { catalog, allowances: this.allowances };
-    const onSessionClosed = (storeId: number): void => {
+    const onClosed = (storeId: number): void => {
       this.#readClock();
       this.view.sessionEnded(storeId);
-      this.monitor.sessionEnded(storeId);
+      this.monitor.activity.forgetStore(storeId);
     };
-    this.sessions = new StoreSessions(options, state, options.memberList, onSessionClosed, feeds);
+    this.sessions = new StoreSessions({ ...options, catalog, allowances: this.allowances, onClosed });
     this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),

@@ -55,6 +55,15 @@ interface SharedListing {
   readonly expiry: TimerHandle;
 }
 
+interface RouteFeedOptions {
+  readonly runtime: Runtime;
+  readonly paced: PacedWork;
+  readonly state: () => ClusterState;
+  readonly leaders: LeaderTable;
+  readonly memberList: () => MemberList;
+  readonly hasSpareCapacity?: (() => boolean) | undefined;
+}
+
 /**
  * Streams routes to watchers: first a full listing, then the changes, once per event-loop iteration. The
  * backlog of a slow watcher is a set of shard ids rather than a queue of frames, so several changes of one
@@ -69,26 +78,10 @@ export class RouteFeed {
   #isFlushScheduled = false;
   /** When the watcher that was rejected last should retry. */
   #lastRetryMs = 0;
-  readonly #runtime: Runtime;
-  readonly #paced: PacedWork;
-  readonly #state: () => ClusterState;
-  readonly #leaders: LeaderTable;
-  readonly #memberList: () => MemberList;
-  readonly #hasSpareCapacity: () => boolean;
+  readonly #options: RouteFeedOptions;
 
-  constructor(
-    { runtime, paced }: { readonly runtime: Runtime; readonly paced: PacedWork },
-    state: () => ClusterState,
-    leaders: LeaderTable,
-    memberList: () => MemberList,
-    hasSpareCapacity = (): boolean => false,
-  ) {
-    this.#runtime = runtime;
-    this.#paced = paced;
-    this.#state = state;
-    this.#leaders = leaders;
-    this.#memberList = memberList;
-    this.#hasSpareCapacity = hasSpareCapacity;
+  constructor(options: RouteFeedOptions) {
+    this.#options = options;
   }
 
   get size(): number {
@@ -98,7 +91,11 @@ export class RouteFeed {
   /** Returns null if there are too many watchers. Mirrors need no spare capacity. */
   watch(keyspaceId: number, mirror: boolean, sink: WatchSink, shardsMax = Infinity): Watcher | null {
     const { size } = this.#watchers;
-    if (size >= limits.watchersMax || (size >= limits.watchersMin && !mirror && !this.#hasSpareCapacity())) return null;
+    if (
+      size >= limits.watchersMax ||
+      (size >= limits.watchersMin && !mirror && this.#options.hasSpareCapacity?.() !== true)
+    )
+      return null;
     const watcher: WatcherState = {
       keyspaceId,
       mirror,
@@ -108,7 +105,7 @@ export class RouteFeed {
       modeDue: false,
       page: null,
       dirtyShards: new Set(),
-      dirtyStores: new Set([...this.#state().stores.all()].map((s) => s.storeId)),
+      dirtyStores: new Set([...this.#options.state().stores.all()].map((s) => s.storeId)),
       membersDue: true,
       isQueued: false,
       blocked: false,
@@ -131,7 +128,7 @@ export class RouteFeed {
   /** Returns when a rejected watcher should retry, in milliseconds. It grows with the number of them. */
   nextRetryDelayMs(): number {
     const { firstMs, stepMs, maxMs } = limits.watcherRetryDelays;
-    const nowMs = this.#runtime.nowMs();
+    const nowMs = this.#options.runtime.nowMs();
     const delayMs = Math.min(maxMs, Math.max(firstMs, this.#lastRetryMs + stepMs - nowMs));
     this.#lastRetryMs = nowMs + delayMs;
     return Math.round(delayMs);
@@ -140,7 +137,7 @@ export class RouteFeed {
   routeChanged(shardId: number): void {
     for (const watcher of this.#subscribers.get(0) ?? []) watcher.dirtyShards.add(shardId);
     // The route of a shard that was merged away is replaced by that of its neighbor.
-    const keyspaceId = this.#state().shards.get(shardId)?.keyspaceId;
+    const keyspaceId = this.#options.state().shards.get(shardId)?.keyspaceId;
     if (keyspaceId !== undefined) {
       for (const watcher of this.#subscribers.get(keyspaceId) ?? []) watcher.dirtyShards.add(shardId);
       const changes = this.#listings.get(keyspaceId)?.changed.add(shardId).size ?? 0;
@@ -177,7 +174,7 @@ export class RouteFeed {
   #scheduleFlush(): void {
     if (this.#isFlushScheduled || this.#watchers.size === 0) return;
     this.#isFlushScheduled = true;
-    this.#runtime.nextTurn(() => {
+    this.#options.runtime.nextTurn(() => {
       this.#isFlushScheduled = false;
       for (const watcher of this.#watchers) {
         this.#review(watcher);
@@ -190,7 +187,7 @@ export class RouteFeed {
   #review(watcher: WatcherState): void {
     if (watcher.closed) return;
     const { keyspaceId, shardsMax } = watcher;
-    const state = this.#state();
+    const state = this.#options.state();
     if (state.wasDropped(keyspaceId)) {
       const error = keyspaceNotFound('', keyspaceId);
       watcher.sink.write({ error, routes: [], stores: [], initialDone: false, memberList: undefined });
@@ -213,11 +210,11 @@ export class RouteFeed {
 
   #beginListing(watcher: WatcherState): void {
     const { keyspaceId } = watcher;
-    const { shards } = this.#state();
+    const { shards } = this.#options.state();
     this.#subscribers.set(keyspaceId, (this.#subscribers.get(keyspaceId) ?? new Set<WatcherState>()).add(watcher));
     let shared = this.#listings.get(keyspaceId);
     if (shared === undefined && shards.countShards(keyspaceId) > limits.routesPerFrameMax) {
-      const expiry = this.#runtime.after(limits.sharedListingMs, () => this.#stopSharing(keyspaceId));
+      const expiry = this.#options.runtime.after(limits.sharedListingMs, () => this.#stopSharing(keyspaceId));
       shared = { first: ListingPage.first(shards, keyspaceId), changed: new Set(), expiry };
       this.#listings.set(keyspaceId, shared);
     }
@@ -241,7 +238,7 @@ export class RouteFeed {
   #enqueue(watcher: WatcherState): void {
     if (watcher.isQueued || watcher.blocked || !hasPending(watcher)) return;
     watcher.isQueued = true;
-    this.#paced.start('routes', this.#sendFrame(watcher));
+    this.#options.paced.start('routes', this.#sendFrame(watcher));
   }
 
   /** A watcher queues again for each frame, so that a long listing does not delay the other watchers. */
@@ -262,10 +259,10 @@ export class RouteFeed {
     if (watcher.dirtyStores.size === 0 && !watcher.membersDue && !watcher.modeDue) {
       return frame.routes.length > 0 || frame.initialDone ? frame : null;
     }
-    const state = this.#state();
+    const state = this.#options.state();
     const stores = [...watcher.dirtyStores].flatMap((storeId) => state.stores.get(storeId) ?? []);
     const own = { ...frame, stores: stores.map((store) => storeToWire(store, state, null)) };
-    if (watcher.membersDue) own.memberList = this.#memberList();
+    if (watcher.membersDue) own.memberList = this.#options.memberList();
     if (watcher.modeDue) {
       own.onDemand = watcher.isOnDemand;
       own.initialDone ||= watcher.isOnDemand;
@@ -282,7 +279,7 @@ export class RouteFeed {
   }
 
   #takeChanges({ dirtyShards }: WatcherState): WatchRoutesResponse {
-    const table = this.#state().shards;
+    const table = this.#options.state().shards;
     const shards: ShardRecord[] = [];
     for (const shardId of dirtyShards) {
       if (shards.length === limits.routesPerFrameMax) break;
@@ -295,10 +292,10 @@ export class RouteFeed {
 
   /** The shards of a keyspace in planning are not visible yet. */
   #toRoutes(shards: readonly ShardRecord[]): ShardRoute[] {
-    const { keyspaces } = this.#state();
+    const { keyspaces } = this.#options.state();
     return shards
       .filter(({ keyspaceId }) => keyspaces.get(keyspaceId)?.phase !== 'planning')
-      .map((shard) => buildRoute(shard, this.#leaders));
+      .map((shard) => buildRoute(shard, this.#options.leaders));
   }
 
   #end(watcher: WatcherState): void {

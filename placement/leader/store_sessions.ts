@@ -59,6 +59,17 @@ interface SessionState extends StoreSession {
   isPumping: boolean;
 }
 
+interface StoreSessionsOptions {
+  readonly runtime: Runtime;
+  readonly paced: PacedWork;
+  readonly state: () => ClusterState;
+  readonly memberList: () => MemberList;
+  readonly catalog: CatalogFeed;
+  readonly allowances: Pick<KeyspaceAllowances, 'forStore'>;
+  /** Called when a store's session closes. */
+  readonly onClosed: (storeId: number) => void;
+}
+
 /**
  * The leader's sessions, one per store. Commands sent in one event-loop iteration are batched into one frame.
  * The first frames are large in a large cluster, so they are sent in slices.
@@ -71,29 +82,10 @@ export class StoreSessions {
   #snapshotRate = 0;
   /** The current rankings, once they have been built. */
   #rankings: LeaderRankings | undefined;
-  readonly #runtime: Runtime;
-  readonly #paced: PacedWork;
-  readonly #state: () => ClusterState;
-  readonly #memberList: () => MemberList;
-  readonly #onClosed: (storeId: number) => void;
-  readonly #catalog: CatalogFeed;
-  readonly #allowances: Pick<KeyspaceAllowances, 'forStore'>;
+  readonly #options: StoreSessionsOptions;
 
-  /** `onClosed` is called when a store's session closes. */
-  constructor(
-    { runtime, paced }: { readonly runtime: Runtime; readonly paced: PacedWork },
-    state: () => ClusterState,
-    memberList: () => MemberList,
-    onClosed: (storeId: number) => void,
-    feeds: { readonly catalog: CatalogFeed; readonly allowances: Pick<KeyspaceAllowances, 'forStore'> },
-  ) {
-    this.#catalog = feeds.catalog;
-    this.#allowances = feeds.allowances;
-    this.#runtime = runtime;
-    this.#paced = paced;
-    this.#state = state;
-    this.#memberList = memberList;
-    this.#onClosed = onClosed;
+  constructor(options: StoreSessionsOptions) {
+    this.#options = options;
   }
 
   get size(): number {
@@ -120,11 +112,11 @@ export class StoreSessions {
       sink,
       queue: [],
       // Include removed stores. This store may have missed their removal, and still have their addresses.
-      dirtyStores: new Set(allocatedStoreIds(this.#state())),
+      dirtyStores: new Set(allocatedStoreIds(this.#options.state())),
       topicsDue: new Set(topics),
       acceptsPartialAllowances: start.acceptsPartialAllowances === true,
       allowancesDue: 'all',
-      catalogDue: this.#catalog.findMissing(start.catalogDigest),
+      catalogDue: this.#options.catalog.findMissing(start.catalogDigest),
       auditedDue: undefined,
       frameDue: false,
       blocked: false,
@@ -140,7 +132,7 @@ export class StoreSessions {
       close: () => {
         if (this.#byStore.get(storeId) !== session) return;
         this.#byStore.delete(storeId);
-        this.#onClosed(storeId);
+        this.#options.onClosed(storeId);
       },
     };
     this.#byStore.set(storeId, session);
@@ -195,7 +187,7 @@ export class StoreSessions {
   /** Called when the stores, the keyspaces or the cluster version have changed. */
   rankingsChanged(): void {
     const before = this.#rankings;
-    this.#rankings = buildLeaderRankings(this.#state());
+    this.#rankings = buildLeaderRankings(this.#options.state());
     if (!isDeepStrictEqual(before, this.#rankings)) this.topicChanged('rankings');
   }
 
@@ -206,7 +198,7 @@ export class StoreSessions {
 
   /** Passes the changes of the catalog on to the stores. */
   rowsWritten(written: AppliedRows): void {
-    const keys = this.#catalog.applied(written);
+    const keys = this.#options.catalog.applied(written);
     if (keys.length === 0) return;
     for (const { catalogDue } of this.#byStore.values()) {
       if (catalogDue !== 'all') for (const key of keys) catalogDue.add(key);
@@ -226,7 +218,7 @@ export class StoreSessions {
   #scheduleFlush(): void {
     if (this.#flushPending || this.#byStore.size === 0) return;
     this.#flushPending = true;
-    this.#runtime.nextTurn(() => {
+    this.#options.runtime.nextTurn(() => {
       this.#flushPending = false;
       for (const session of [...this.#byStore.values()]) this.#pump(session);
     });
@@ -235,7 +227,7 @@ export class StoreSessions {
   #pump(session: SessionState): void {
     if (session.isPumping || !this.#maySend(session)) return;
     session.isPumping = true;
-    this.#paced.start('commands', this.#sendFrames(session));
+    this.#options.paced.start('commands', this.#sendFrames(session));
   }
 
   *#sendFrames(session: SessionState): Steps {
@@ -261,27 +253,27 @@ export class StoreSessions {
   }
 
   #isCatalogDue({ catalogDue }: SessionState): boolean {
-    return this.#catalog.isEnabled && isDue(catalogDue);
+    return this.#options.catalog.isEnabled && isDue(catalogDue);
   }
 
   #frame(session: SessionState): StoreSessionResponse {
-    const state = this.#state();
+    const state = this.#options.state();
     const stores = [...session.dirtyStores].map((id) =>
       storeToWire(state.stores.get(id) ?? removedStore(id), state, null),
     );
     session.dirtyStores.clear();
     const { topicsDue } = session;
-    const memberList = topicsDue.has('members') ? this.#memberList() : undefined;
+    const memberList = topicsDue.has('members') ? this.#options.memberList() : undefined;
     const access = topicsDue.has('access') ? state.access.rules : undefined;
     const clusterVersion = topicsDue.has('version') ? state.clusterVersion : undefined;
     const allowances = isDue(session.allowancesDue)
-      ? this.#allowances.forStore(session.storeId, session.allowancesDue)
+      ? this.#options.allowances.forStore(session.storeId, session.allowancesDue)
       : undefined;
     if (allowances !== undefined) session.allowancesDue = new Set();
     const snapshotBytesPerSecond = topicsDue.has('snapshotRate') ? this.#snapshotRate : undefined;
     const leaderRankings = topicsDue.has('rankings') ? (this.#rankings ??= buildLeaderRankings(state)) : undefined;
     topicsDue.clear();
-    const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
+    const catalog = this.#isCatalogDue(session) ? this.#options.catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
     const auditedThrough = session.auditedDue;
     session.auditedDue = undefined;

@@ -362,9 +362,9 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
       throw new TypedFailure(alreadyExists(`a voter of shard ${shard.shardId} on store ${storeId}`));
     }
     return {
+      kind: 'promote-learner',
       // The first step waits until the learner has caught up, because a lagging voter would slow down the
       // quorum.
-      kind: 'promote-learner',
       steps: addSteps(storeId, replica.replicaId),
       request: { voters: countVoters(shard) + 1, removeLearnerOn: storeId },
     };

@@ -146,13 +146,8 @@ function findHealthIssues(
   mirrors: readonly NamedMirror[],
 ): HealthWarning[] {
   const { state } = member;
-  const found: HealthWarning[] = [
-    ...findMemberIssues(member, work),
-    ...findMissingStoreIssues(member, work),
-    ...findSilentStoreIssues(member, work),
-    ...(work === null ? [] : findLinkIssues(work.view)),
-    ...findStoreIssues(member, work),
-  ];
+  const found: HealthWarning[] = [...findMemberIssues(member, work), ...findMissingStoreIssues(member, work)];
+  if (work !== null) found.push(...findSilentStoreIssues(work), ...findLinkIssues(work.view), ...findStoreIssues(work));
   const add = (problem: string, command: string): void => void found.push({ problem, command });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
@@ -272,9 +267,8 @@ function findMissingStoreIssues({ state, options }: PlacementMember, work: Leade
 }
 
 /** Finds the stores that do not report. They come first, because they cause issues of other stores. */
-function findSilentStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
-  if (work === null) return [];
-  const { view } = work;
+function findSilentStoreIssues({ view }: LeaderWork): HealthWarning[] {
+  const { state } = view;
   const found: HealthWarning[] = [];
   for (const { storeId, address, state: phase } of state.stores.all()) {
     if (phase === 'tombstone') continue;
@@ -304,9 +298,8 @@ function findSilentStoreIssues({ state }: PlacementMember, work: LeaderWork | nu
   return found;
 }
 
-function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
-  if (work === null) return [];
-  const { view } = work;
+function findStoreIssues({ view, monitor }: LeaderWork): HealthWarning[] {
+  const { state } = view;
   const found: HealthWarning[] = [];
   const stores = state.stores.withoutTombstones();
   for (const { storeId, state: phase } of stores) {
@@ -319,7 +312,7 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
     // running.
     const staysInMaintenance =
-      phase === 'maintenance' && (work.monitor.drains.progress(storeId)?.perSecond ?? null) !== null;
+      phase === 'maintenance' && (monitor.drains.progress(storeId)?.perSecond ?? null) !== null;
     if (staysInMaintenance && view.isConnected(storeId)) {
       add('is in maintenance, so it gets no leaders or replicas', `skerry store drain ${storeId} --cancel`);
     }

@@ -109,7 +109,12 @@ const noMembers = (): MemberList => MemberList.create();
 t.test('sends a listing in frames, and marks the last frame', async (t) => {
   const { runtime } = turns();
   const state = stateWith(routesPerFrameMax + 1);
-  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed({
+    ...withPacing(runtime),
+    state: () => state,
+    leaders: new LeaderTable(),
+    memberList: noMembers,
+  });
   const sink = new Sink();
   feed.watch(1, false, sink);
   t.strictSame(
@@ -125,7 +130,7 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   const { runtime, turn } = turns();
   const state = stateWith(10);
   const leaders = new LeaderTable();
-  const feed = new RouteFeed(withPacing(runtime), () => state, leaders, noMembers);
+  const feed = new RouteFeed({ ...withPacing(runtime), state: () => state, leaders, memberList: noMembers });
   const sink = new Sink();
   const watcher = feed.watch(1, false, sink);
   const foreign = new Sink();
@@ -155,7 +160,12 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
 t.test('closes the stream of a watcher whose backlog exceeds the limit', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(1);
-  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed({
+    ...withPacing(runtime),
+    state: () => state,
+    leaders: new LeaderTable(),
+    memberList: noMembers,
+  });
   const sink = new Sink();
   sink.accepts = false;
   feed.watch(0, false, sink);
@@ -171,7 +181,12 @@ t.test('closes the stream of a watcher whose backlog exceeds the limit', async (
 t.test('rejects watchers above the limit, and closes mirrors when leadership is lost', async (t) => {
   const { runtime } = turns();
   const state = stateWith(1);
-  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed({
+    ...withPacing(runtime),
+    state: () => state,
+    leaders: new LeaderTable(),
+    memberList: noMembers,
+  });
   const mirror = new Sink();
   feed.watch(0, true, mirror);
   for (let i = 1; i < watchersMin; i++) feed.watch(0, false, new Sink());
@@ -184,13 +199,13 @@ t.test('rejects watchers above the limit, and closes mirrors when leadership is 
 t.test('accepts more watchers while the member has capacity, and spreads the retries of the others', async (t) => {
   const state = stateWith(1);
   let hasCapacity = true;
-  const feed = new RouteFeed(
-    withPacing(turns().runtime),
-    () => state,
-    new LeaderTable(),
-    noMembers,
-    () => hasCapacity,
-  );
+  const feed = new RouteFeed({
+    ...withPacing(turns().runtime),
+    state: () => state,
+    leaders: new LeaderTable(),
+    memberList: noMembers,
+    hasSpareCapacity: () => hasCapacity,
+  });
   for (let i = 0; i <= watchersMin; i++) feed.watch(1, false, new Sink());
   t.equal(feed.size, watchersMin + 1);
   hasCapacity = false;
@@ -202,7 +217,12 @@ t.test('accepts more watchers while the member has capacity, and spreads the ret
 t.test('sends no routes while the keyspace is above the limit of a watcher', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(5);
-  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed({
+    ...withPacing(runtime),
+    state: () => state,
+    leaders: new LeaderTable(),
+    memberList: noMembers,
+  });
   const sink = new Sink();
   feed.watch(1, false, sink, 4);
   assertMatch(t, sink.frames, [{ onDemand: true, initialDone: true }]);
@@ -221,7 +241,12 @@ t.test('shares a large listing, sends it in slices, and adds the changes since i
   const { runtime, turn } = turns();
   const shards = 2 * sliceWorkMax;
   const state = stateWith(shards);
-  const feed = new RouteFeed(withPacing(runtime), () => state, new LeaderTable(), noMembers);
+  const feed = new RouteFeed({
+    ...withPacing(runtime),
+    state: () => state,
+    leaders: new LeaderTable(),
+    memberList: noMembers,
+  });
   const [first, second] = [new Sink(), new Sink()];
   feed.watch(1, false, first);
   t.equal(first.frames.length, sliceWorkMax / routesPerFrameMax);
@@ -252,7 +277,7 @@ function commandNumber(commandId: number): StoreCommand {
   return { commandId, command: { $case: 'transferLeader', value: { shardId: 1, toReplicaId: 1 } } };
 }
 
-function feedsFor(state: ClusterState): ConstructorParameters<typeof StoreSessions>[4] {
+function feedsFor(state: ClusterState): Pick<ConstructorParameters<typeof StoreSessions>[0], 'catalog' | 'allowances'> {
   const allowances = { forStore: () => ({ keyspaces: [] }) };
   return { catalog: new CatalogFeed(state, { term: 1, index: 1 }), allowances };
 }
@@ -260,13 +285,13 @@ function feedsFor(state: ClusterState): ConstructorParameters<typeof StoreSessio
 t.test('sends the commands of a turn in bounded frames, and drops those above the backlog limit', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(0);
-  const sessions = new StoreSessions(
-    withPacing(runtime),
-    () => state,
-    noMembers,
-    () => undefined,
-    feedsFor(state),
-  );
+  const sessions = new StoreSessions({
+    ...withPacing(runtime),
+    state: () => state,
+    memberList: noMembers,
+    onClosed: () => undefined,
+    ...feedsFor(state),
+  });
   const sink = new SessionSinkStub();
   const session = sessions.open(7, sink);
   for (let i = 0; i < sessionBacklogMax + 3; i++) sessions.send(7, commandNumber(i));
@@ -293,13 +318,13 @@ t.test('a store learns of removed stores, including those removed while it was d
   };
   for (const address of ['a:1', 'b:1', 'c:1']) register(address);
   state.apply({ kind: 'removeStore', storeId: 2 });
-  const sessions = new StoreSessions(
-    withPacing(runtime),
-    () => state,
-    noMembers,
-    () => undefined,
-    feedsFor(state),
-  );
+  const sessions = new StoreSessions({
+    ...withPacing(runtime),
+    state: () => state,
+    memberList: noMembers,
+    onClosed: () => undefined,
+    ...feedsFor(state),
+  });
   const sink = new SessionSinkStub();
   sessions.open(1, sink);
   const stores = (): [number, StoreState][] =>
@@ -319,13 +344,13 @@ t.test('a store learns of removed stores, including those removed while it was d
 
 t.test('a frame holds fewer commands if they are large', async (t) => {
   const { runtime, turn } = turns();
-  const sessions = new StoreSessions(
-    withPacing(runtime),
-    () => stateWith(0),
-    noMembers,
-    () => undefined,
-    feedsFor(stateWith(0)),
-  );
+  const sessions = new StoreSessions({
+    ...withPacing(runtime),
+    state: () => stateWith(0),
+    memberList: noMembers,
+    onClosed: () => undefined,
+    ...feedsFor(stateWith(0)),
+  });
   const sink = new SessionSinkStub();
   sessions.open(7, sink);
   const shards = Array.from({ length: 256 }, (_, i) => shardOf(i + 1));
@@ -341,13 +366,13 @@ t.test('a frame holds fewer commands if they are large', async (t) => {
 
 t.test('a second session of a store replaces the first, and losing leadership redirects all stores', async (t) => {
   const { runtime } = turns();
-  const sessions = new StoreSessions(
-    withPacing(runtime),
-    () => stateWith(0),
-    noMembers,
-    () => undefined,
-    feedsFor(stateWith(0)),
-  );
+  const sessions = new StoreSessions({
+    ...withPacing(runtime),
+    state: () => stateWith(0),
+    memberList: noMembers,
+    onClosed: () => undefined,
+    ...feedsFor(stateWith(0)),
+  });
   const first = new SessionSinkStub();
   const second = new SessionSinkStub();
   sessions.open(7, first);

@@ -135,8 +135,10 @@ function findMove(
     for (const target of targets) {
       if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
       if (!mayMove(context, shard, source, target)) continue;
-      const plan = buildMovePlan(context, shard, source, target);
-      if (limitReached(plan, context.loads, context.limits) === null && !wouldOverload(context, plan)) return plan;
+      const to = target.store.storeId;
+      const reason = `store ${from} has ${source.replicas} replicas, store ${to} has ${target.replicas}`;
+      const plan = planBalancingMove(context, shard, { from, to, kind: 'balance-replica', reason });
+      if (plan !== null) return plan;
     }
   }
   return null;
@@ -205,14 +207,13 @@ export function locationRejection(
   }
 }
 
-function buildMovePlan(
+/** Plans a move that evens out the stores. Returns null if it would exceed a limit or overload a store. */
+export function planBalancingMove(
   context: PlanningContext,
   shard: ShardRecord,
-  source: StoreLoad,
-  target: StoreLoad,
-): OperatorPlan {
-  const [from, to] = [source.store.storeId, target.store.storeId];
+  { from, to, kind, reason }: { readonly from: number; readonly to: number } & Pick<OperatorPlan, 'kind' | 'reason'>,
+): OperatorPlan | null {
   const steps = moveSteps(context.view, shard, from, to, context.loads);
-  const reason = `store ${from} has ${source.replicas} replicas, store ${to} has ${target.replicas}`;
-  return { shardId: shard.shardId, kind: 'balance-replica', source: 'scheduler', steps, reason };
+  const plan: OperatorPlan = { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };
+  return limitReached(plan, context.loads, context.limits) === null && !wouldOverload(context, plan) ? plan : null;
 }

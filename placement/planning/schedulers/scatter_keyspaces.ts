@@ -3,14 +3,11 @@ import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { scatterPairsPerRoundMax, scatterTolerance } from '../../limits.js';
-import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
-import { moveSteps } from '../../operators/plans.js';
 import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
-import { moveBlocker, locationRejection } from './balance_replicas.js';
+import { moveBlocker, locationRejection, planBalancingMove } from './balance_replicas.js';
 import type { PlanningContext } from '../planning_context.js';
-import { wouldOverload } from '../work_levels.js';
 import { balanceTolerance, fairShare } from './scheduler.js';
 
 /**
@@ -69,7 +66,9 @@ function findMove(
   if (!hasSpace(target)) return null;
   const { view, cursors } = context;
   const swaps = maySwap(context, keyspaceId, source, target);
-  const from = source.store.storeId;
+  const [from, to] = [source.store.storeId, target.store.storeId];
+  const reason = `its keyspace has more replicas on store ${from} than on store ${to}`;
+  const move = { from, to, kind: 'scatter-replica', reason };
   let costly: ShardRecord | null = null;
   for (const shardId of cursors.iterate(`scatter ${keyspaceId} ${from}`, view.state.shards.idsOn(from))) {
     const shard = view.state.shards.get(shardId);
@@ -77,10 +76,10 @@ function findMove(
     if (!swaps && !staysEven(view, shardId, source, target, targetScore)) continue;
     if (moveBlocker(context, shard) !== null || locationRejection(context, shard, source, target) !== null) continue;
     const isCheap = view.findLeader(shardId)?.leaderStoreId !== from && !view.isHot(shardId);
-    if (isCheap) return planMove(context, shard, source, target);
+    if (isCheap) return planBalancingMove(context, shard, move);
     costly ??= shard;
   }
-  return costly === null ? null : planMove(context, costly, source, target);
+  return costly === null ? null : planBalancingMove(context, costly, move);
 }
 
 /** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
@@ -105,18 +104,4 @@ function maySwap({ view }: PlanningContext, keyspaceId: number, source: StoreLoa
     if (other.keyspaceId !== keyspaceId && on(target) - on(source) >= 2) return true;
   }
   return false;
-}
-
-function planMove(
-  context: PlanningContext,
-  shard: ShardRecord,
-  source: StoreLoad,
-  target: StoreLoad,
-): OperatorPlan | null {
-  const [from, to] = [source.store.storeId, target.store.storeId];
-  const { shardId } = shard;
-  const steps = moveSteps(context.view, shard, from, to, context.loads);
-  const reason = `its keyspace has more replicas on store ${from} than on store ${to}`;
-  const plan: OperatorPlan = { shardId, kind: 'scatter-replica', source: 'scheduler', steps, reason };
-  return limitReached(plan, context.loads, context.limits) === null && !wouldOverload(context, plan) ? plan : null;
 }
