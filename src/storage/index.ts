@@ -15,7 +15,7 @@
  *     RocksdbEngine  (rocksdb_engine.ts)
  *       write, getMany, scan, sync … become requests    adjacent writes ─▶ one RocksDB batch
  *       (rocksdb_protocol.ts) as they are called
- *       └─ one message per turn, at most two in         gets (point_reads.ts) and scans
+ *       └─ one message per iteration, at most two in    gets (point_reads.ts) and scans
  *          flight; other requests queue ───────────▶      (live_scans.ts), here or in readers
  *                                                       views (rocksdb_reader.ts)
  *                                                       range sizes (size_map.ts)
