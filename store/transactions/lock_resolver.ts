@@ -144,7 +144,9 @@ export class LockResolver {
 
     const locks = held.filter((one) => !isRecord(one));
     const keyLocks = locks.filter(({ lock }) => lock.range === undefined);
-    for (const chunk of splitIntoChunks(keyLocks)) {
+    // Each step must apply quickly.
+    const valueBytes = ({ lock }: LockConflict): number => lock.write?.value?.length ?? 0;
+    for (const chunk of divideBySize(keyLocks, valueBytes, resolvedBytesMax, resolvedKeysMax)) {
       await resolve(chunk.map((one) => ({ id, key: userKey(one), revision: one.lock.write ? commitRevision : clock })));
     }
     for (const { key, lock } of locks) if (lock.range !== undefined) await release(toEncodedKey(key), lock.range);
@@ -201,9 +203,4 @@ export function transactionName({ sessionId, number }: TransactionId): string {
 
 function isRecord({ lock }: LockConflict): boolean {
   return lock.primaryKey.length === 0;
-}
-
-/** Groups locks into steps that apply quickly. */
-function splitIntoChunks(locks: readonly LockConflict[]): Generator<LockConflict[], void> {
-  return divideBySize(locks, ({ lock }) => lock.write?.value?.length ?? 0, resolvedBytesMax, resolvedKeysMax);
 }

@@ -3,10 +3,9 @@ import { decodeKey, encodeKey, noKey, partitioningHash, partitioningRange, keyAf
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { type DecodedRow, decodeRow, revisionText } from '../../net/wire/row_codec.js';
 import * as check from '../core/arguments.js';
-import type { OperationOptions, ScanOptions } from '../core/arguments.js';
+import type { OperationOptions, ScanOptions, WaitLimits } from '../core/arguments.js';
 import { forEachBounded } from '../core/bounded.js';
 import { invalidArgument } from '../errors.js';
-import type { HistoryCallLimits } from '../core/history/history_calls.js';
 import { snapshotGetsMax } from '../core/history/limits.js';
 import type { ReadSnapshot } from '../core/history/read_snapshot.js';
 import { encodedRange, rangeAfterKey } from '../core/router/range_scan.js';
@@ -108,7 +107,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     }
   }
 
-  #limits(options: OperationOptions): HistoryCallLimits {
+  #limits(options: OperationOptions): WaitLimits {
     const { timeoutMs, runtime } = this.#scope;
     return { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
   }

@@ -12,7 +12,7 @@ import {
 import { engineKeyBytesMax, getManyBytesMax, getManyKeysMax, memorySlabBytes, unsyncedBatchesMax } from '../limits.js';
 import { firstKey, afterAllKeys } from '../keys.js';
 import { LocalEngine } from '../uncached_engine.js';
-import { deleteOp, deleteRangeOp, OpBatch, putOp, visitOps } from '../op_batch.js';
+import { deleteOp, deleteRangeOp, OpBatch, putOp, visitAll } from '../op_batch.js';
 import { assertScan, measure, PageRows, checkTotalSize } from '../scan_options.js';
 
 export interface MemoryEngineOptions {
@@ -228,10 +228,8 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
 /** Copies a batch one part at a time. A row keeps its whole part alive, but parts are small. */
 function copyBatch(batch: OpBatch): WrittenBatch {
   const ops: WrittenBatch['ops'][number][] = [];
-  for (const packed of batch.packed) {
-    const copied = Buffer.from(packed);
-    visitOps(copied, 0, copied.length, (kind, key, value) => ops.push({ kind, key, value }));
-  }
+  const parts = batch.packed.map((packed) => Buffer.from(packed));
+  visitAll(parts, (kind, key, value) => ops.push({ kind, key, value }));
   batch.release();
   return { ops, bytes: batch.bytes };
 }

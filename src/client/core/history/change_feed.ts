@@ -2,20 +2,13 @@ import { keyAfter, type KeySpan, spanFrom } from '../../../model/encoded_key.js'
 import { historyStepMs, scanRowsDefault } from '../../../base/limits.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { readRevision } from '../../../net/wire/row_codec.js';
+import type { WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import type { BufferMeter } from '../raw_types.js';
 import { ChangeReader, type LoggedChange, type SpanPosition } from './change_reader.js';
 import { CursorCodec, type FeedPosition, type SavedPosition } from './feed_cursor.js';
-import {
-  type HistoryCallLimits,
-  callShards,
-  hasReason,
-  highest,
-  isTransient,
-  retryTransient,
-  type Selection,
-} from './history_calls.js';
+import { callShards, hasReason, highest, isTransient, retryTransient, type Selection } from './history_calls.js';
 import { KnownTimelines } from './known_timelines.js';
 import { emptyBatchIntervalMs, historyTimeoutMsDefault } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
@@ -55,7 +48,7 @@ export class ChangeFeed {
   readonly #request: FeedRequest;
   readonly #snapshots: Set<ReadSnapshot>;
   readonly #cursors: CursorCodec;
-  readonly #limits: HistoryCallLimits;
+  readonly #limits: WaitLimits;
   /** Null until a feed that starts now has chosen its revision. */
   readonly #position: SavedPosition | null;
 

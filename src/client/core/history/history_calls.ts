@@ -22,8 +22,6 @@ export interface Selection extends KeySpan {
   readonly prefix: Buffer;
 }
 
-export type HistoryCallLimits = WaitLimits;
-
 type ShardRequest = NonNullable<HistoryOp['request']>;
 
 /** Sends a request to the leader of the shard in which the span starts. */
@@ -31,7 +29,7 @@ export async function callShard(
   core: ClientCore,
   { startKey, endKey, prefix = noKey }: KeySpan & { readonly prefix?: Buffer },
   request: ShardRequest,
-  { time, signal }: HistoryCallLimits,
+  { time, signal }: WaitLimits,
 ): Promise<HistoryResult> {
   const body = encodeGenerated(HistoryOp, { startKey, endKey, prefix, request });
   const deadlineMs = computeDeadlineMs(time, core.runtime);
@@ -49,7 +47,7 @@ export async function callStore(
   core: ClientCore,
   storeId: number,
   op: ReadSnapshotOp,
-  { time, signal }: HistoryCallLimits,
+  { time, signal }: WaitLimits,
 ): Promise<ReadSnapshotResult> {
   const body = encodeGenerated(ReadSnapshotOp, op);
   const deadlineMs = computeDeadlineMs(time, core.runtime);
@@ -68,7 +66,7 @@ export async function callShards(
   core: ClientCore,
   span: KeySpan,
   request: ShardRequest,
-  limits: HistoryCallLimits,
+  limits: WaitLimits,
 ): Promise<HistoryResult[]> {
   const results: HistoryResult[] = [];
   await stepThroughSpan(core, span, limits, shardCallsMax, async (rest, time) => {

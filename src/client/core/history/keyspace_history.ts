@@ -3,20 +3,13 @@ import { timelineIdEnd } from '../../../model/timeline.js';
 import { holdTtlMsMax, retainMsMax, retainMsMin } from '../../../base/limits.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
 import * as check from '../arguments.js';
-import type { KeyBounds, OperationOptions } from '../arguments.js';
+import type { KeyBounds, OperationOptions, WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import {
-  type HistoryCallLimits,
-  callShards,
-  highest,
-  readTimeline,
-  retryTransient,
-  wholeKeyspace,
-} from './history_calls.js';
+import { callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
 import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
@@ -202,16 +195,16 @@ export class KeyspaceHistory {
     await Promise.all([...this.#snapshots].map((snapshot) => snapshot.close(closedError(message))));
   }
 
-  #statuses(limits: HistoryCallLimits): Promise<HistoryResult[]> {
+  #statuses(limits: WaitLimits): Promise<HistoryResult[]> {
     return callShards(this.#core, wholeKeyspace, { $case: 'status', value: false }, limits);
   }
 
-  async #close(revision: number, limits: HistoryCallLimits): Promise<number> {
+  async #close(revision: number, limits: WaitLimits): Promise<number> {
     await callShards(this.#core, wholeKeyspace, { $case: 'close', value: revision }, limits);
     return revision;
   }
 
-  #limits(options: OperationOptions): HistoryCallLimits {
+  #limits(options: OperationOptions): WaitLimits {
     check.checkOptionNames(options, check.writeOptionNames);
     const { runtime, timeoutMs } = this.#core;
     const time = check.resolveTimeLimits(options, Math.max(timeoutMs, historyTimeoutMsDefault), runtime);

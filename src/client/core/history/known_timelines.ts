@@ -9,8 +9,9 @@ import {
 } from '../../../model/timeline.js';
 import type { HistoryResult, TimelineSpan } from '../../../gen/skerry/v1/history.js';
 import { SkerryError } from '../../errors.js';
+import type { WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
-import { callShards, type HistoryCallLimits, readTimeline } from './history_calls.js';
+import { callShards, readTimeline } from './history_calls.js';
 
 /** The timelines that a reader of the log follows (src/model/timeline.ts). They never change. */
 export class KnownTimelines {
@@ -33,7 +34,7 @@ export class KnownTimelines {
     core: ClientCore,
     span: KeySpan,
     expected: number | null,
-    limits: HistoryCallLimits,
+    limits: WaitLimits,
   ): Promise<KnownTimelines> {
     if (expected === originalTimeline) return new KnownTimelines([], true);
     const results = await callShards(core, span, { $case: 'status', value: false }, limits);

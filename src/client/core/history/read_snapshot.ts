@@ -5,19 +5,11 @@ import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { decodeRow } from '../../../net/wire/row_codec.js';
-import { computeDeadlineMs } from '../arguments.js';
+import { computeDeadlineMs, type WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { KeyEntry } from '../raw_types.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
-import {
-  type HistoryCallLimits,
-  callShards,
-  callStore,
-  hasReason,
-  highest,
-  isTransient,
-  type Selection,
-} from './history_calls.js';
+import { callShards, callStore, hasReason, highest, isTransient, type Selection } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
 
 export interface SnapshotScan extends Selection {
@@ -34,7 +26,7 @@ interface Source {
 }
 
 type StoreRequest = NonNullable<ReadSnapshotOp['request']>;
-const storeLimits: HistoryCallLimits = {
+const storeLimits: WaitLimits = {
   time: { timeoutMs: snapshotStoreTimeoutMs, endMs: Infinity },
   signal: undefined,
 };
@@ -78,7 +70,7 @@ export class ReadSnapshot {
   static async open(
     core: ClientCore,
     span: KeySpan,
-    limits: HistoryCallLimits,
+    limits: WaitLimits,
     registry: Set<ReadSnapshot>,
     waitsForRoom = true,
   ): Promise<ReadSnapshot> {
@@ -102,7 +94,7 @@ export class ReadSnapshot {
   }
 
   /** `waitMs` is how long the slowest stores may delay the snapshot, once the first has opened its view. */
-  async #establish(atLeast: number, limits: HistoryCallLimits, waitMs: number): Promise<void> {
+  async #establish(atLeast: number, limits: WaitLimits, waitMs: number): Promise<void> {
     const core = this.#core;
     const failures: unknown[] = [];
     const storeCall = { ...limits, time: { ...limits.time, timeoutMs: snapshotStoreTimeoutMs } };
@@ -152,7 +144,7 @@ export class ReadSnapshot {
   }
 
   /** Yields the rows of a span one page at a time, and prefetches the next page. Keys are encoded keys. */
-  async *pages(scan: SnapshotScan, limits: HistoryCallLimits): AsyncGenerator<readonly SnapshotRow[], void, undefined> {
+  async *pages(scan: SnapshotScan, limits: WaitLimits): AsyncGenerator<readonly SnapshotRow[], void, undefined> {
     const { startKey, endKey } = this.#span;
     const endsInside = endKey.length === 0 || (scan.endKey.length > 0 && scan.endKey.compare(endKey) <= 0);
     if (scan.startKey.compare(startKey) < 0 || !endsInside) {
@@ -177,13 +169,13 @@ export class ReadSnapshot {
   }
 
   /** Like pages(), but yields decoded rows. They are copies, because a view would keep its page in memory. */
-  async *entries(scan: SnapshotScan, limits: HistoryCallLimits): AsyncGenerator<KeyEntry, void, undefined> {
+  async *entries(scan: SnapshotScan, limits: WaitLimits): AsyncGenerator<KeyEntry, void, undefined> {
     for await (const rows of this.pages(scan, limits)) {
       for (const { key, row } of rows) yield { key: Buffer.from(key), ...decodeRow(Buffer.from(row)) };
     }
   }
 
-  async #readPage(scan: SnapshotScan, rows: number, limits: HistoryCallLimits): Promise<ReadSnapshotResult> {
+  async #readPage(scan: SnapshotScan, rows: number, limits: WaitLimits): Promise<ReadSnapshotResult> {
     const { runtime } = this.#core;
     const endMs = computeDeadlineMs(limits.time, runtime);
     for (let attempt = 0; ; attempt++) {
@@ -234,7 +226,7 @@ export class ReadSnapshot {
   #call(
     { storeId }: Source,
     request: StoreRequest,
-    limits: HistoryCallLimits,
+    limits: WaitLimits,
     scan?: SnapshotScan,
   ): Promise<ReadSnapshotResult> {
     const { startKey, endKey, prefix, keysOnly } = scan ?? { ...this.#span, prefix: noKey, keysOnly: false };
@@ -248,7 +240,7 @@ export class ReadSnapshot {
  * Returns the stores with a replica in the span, starting at a random one, so that snapshots spread their
  * reads.
  */
-async function listStores(core: ClientCore, span: KeySpan, limits: HistoryCallLimits): Promise<number[]> {
+async function listStores(core: ClientCore, span: KeySpan, limits: WaitLimits): Promise<number[]> {
   // If a route is missing and no other store has its keys, the snapshot is not covered and starts again.
   const replicas = (await core.divideSpan(span, limits)).flatMap(({ shard }) => shard?.replicas ?? []);
   const storeIds = [...new Set(replicas.map(({ storeId }) => storeId))];
