@@ -13,8 +13,8 @@ export class PeriodicTask {
   }
 
   /** Starts no further run, and resolves when the current one has ended. */
-  async stop(): Promise<void> {
+  stop(): Promise<unknown> {
     this.#timer.cancel();
-    await this.#running;
+    return this.#running ?? Promise.resolve();
   }
 }
