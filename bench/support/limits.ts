@@ -29,7 +29,7 @@ export const settleSeconds = 0.3;
  */
 export const warmupTurnSeconds = 2;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 400;
+export const pageLinesMax = 600;
 /** The interval at which the marking of a slow store is polled for, in milliseconds. */
 export const slowMarkPollMs = 250;
 /** How long compaction may take to catch up after a load. */

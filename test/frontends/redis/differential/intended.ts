@@ -30,7 +30,7 @@ function latestExpiries(): string[] {
 const withoutCachedCount = (reply: string): string =>
   reply.replace(/^("HYLL(?:\\u....){4})(?:\\u....|\\.|.){8}/s, '$1');
 
-/** Every intended difference from Valkey. docs/redis.md lists them too, under "Differences from Redis". */
+/** Every intended difference from Valkey. docs/redis.md and docs/internals/redis_suites.md list them too. */
 export const intendedDifferences: readonly IntendedDifference[] = [
   {
     reason: 'If a command is invalid for several reasons, the error may name another one of them.',
