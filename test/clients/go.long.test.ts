@@ -11,9 +11,26 @@ import { codecs, connect, type Key } from '../../src/client/index.js';
 import { grantsOf } from '../../src/tools/cli/grant_text.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import { clusterFor } from '../cluster/support.js';
+import { blocks } from '../support/pages.js';
 import { goClientRoot, runGo, skipWithoutGo as skip } from './go_toolchain.js';
 
 const options = { skip };
+
+/** Returns a Go file with one function for each fragment of the README, so that the compiler checks them. */
+function wrapFragments(fragments: readonly string[]): string {
+  const functions = fragments.map((code) => {
+    // Go rejects unused variables.
+    const variables = [...code.matchAll(/^(\w[\w, ]*) :=/gm)].map(([, names]) => names);
+    return `func _(ctx context.Context, db *skerry.Client) {\n${code}_ = []any{${variables.join()}}\n}\n`;
+  });
+  return `package main
+import ("context"; "errors"; "skerry"; "time")
+type Order struct{}
+var order, first, second Order
+var errSoldOut error
+var ship func(context.Context, Order) error
+${functions.join('')}`;
+}
 
 /** The changes of a cluster that the Go tests can request. */
 type Actions = Readonly<Record<string, (argument: string) => Promise<unknown>>>;
@@ -79,6 +96,7 @@ t.test('the Go client works with a cluster of three stores', options, async (t) 
     const directory = mkdtempSync(join(tmpdir(), 'skerry-go-'));
     t.teardown(() => rmSync(directory, { recursive: true }));
     writeFileSync(join(directory, 'main.go'), block('go'));
+    writeFileSync(join(directory, 'fragments.go'), wrapFragments(blocks('clients/go/README.md', 'go').slice(1)));
     for (const command of ['go mod init application', ...block('sh').trim().split('\n')]) {
       const args = command.split(' ').map((word) => word.replace('PATH_TO_SKERRY', packageRoot));
       await runGo(args.slice(1), directory);

@@ -11,15 +11,6 @@ import { testDirectory } from '../../support/test_directory.js';
 
 /** Runs the examples of the README and the user documentation on a new cluster. Only its port differs. */
 
-/** Declarations that the shorter snippets of docs/client.md assume. */
-const around = `
-import type { Kv } from 'skerry';
-declare const kv: Kv;
-declare const id: string, address: string;
-declare function migrate(options: { signal: AbortSignal }): Promise<void>;
-declare function schedule(signal: AbortSignal): Promise<void>;
-`;
-
 function run(command: string, args: readonly string[]): Promise<Ended> {
   return ended(spawn(command, args, { cwd: packageRoot, stdio: ['ignore', 'pipe', 'pipe'] }));
 }
@@ -29,42 +20,13 @@ t.test('the examples in the documentation', async (t) => {
   t.teardown(() => cluster.stop());
   const here = (text: string): string => text.replaceAll(`127.0.0.1:${placementPort}`, cluster.placement);
 
-  const programs = new Map(
-    ['README.md', 'docs/client.md', 'docs/integrations.md', 'docs/guide.md'].map((page, i) => [
-      page,
-      [`${i}.mts`, `${i}.mjs`] as const,
-    ]),
-  );
-  const files: Record<string, string> = {};
-  for (const [page, names] of programs) {
-    const code = blocks(page, 'ts').find((block) => !block.includes('skerry/embedded')) ?? '';
-    t.match(code, /^import .* from 'skerry';/);
-    for (const name of names) files[name] = here(code);
-  }
-  const snippets = [
-    ...blocks('docs/client.md', 'ts').slice(1),
-    ...blocks('docs/deno_kv.md', 'ts'),
-    ...blocks('docs/guide.md', 'ts').slice(0, 1),
-  ];
-  for (const [i, code] of snippets.entries()) {
-    files[`snippet${i}.mts`] = `${code.startsWith('import ') ? '' : around}${code}`;
-  }
-  const directory = testDirectory(t, files);
-
-  await t.test('the TypeScript examples type-check', async (t) => {
-    const flags = '--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext --target es2022 --types node';
-    const pages = Object.keys(files).filter((name) => name.endsWith('.mts'));
-    const types = await run(process.execPath, [
-      'node_modules/@typescript/native/bin/tsc',
-      ...flags.split(' '),
-      ...pages.map((name) => join(directory, name)),
-    ]);
-    t.equal(types.stdout.toString(), '');
-  });
-
-  for (const [page, [, program]] of programs) {
+  // test/tidy/examples.long.test.ts compiles all examples.
+  for (const page of ['README.md', 'docs/client.md', 'docs/integrations.md', 'docs/guide.md']) {
     await t.test(`${page}: the TypeScript examples run unchanged`, async (t) => {
-      assertMatch(t, await run(process.execPath, [join(directory, program)]), { code: 0, stderr: '' });
+      const code = blocks(page, 'ts').find((block) => !block.includes('skerry/embedded')) ?? '';
+      t.match(code, /^import .* from 'skerry';/);
+      const directory = testDirectory(t, { 'example.mjs': here(code) });
+      assertMatch(t, await run(process.execPath, [join(directory, 'example.mjs')]), { code: 0, stderr: '' });
     });
   }
 
