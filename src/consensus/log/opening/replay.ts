@@ -1,6 +1,5 @@
 import { must } from '../../../base/assert.js';
 import type { Logger } from '../../../base/logger.js';
-import { getOrInsert } from '../../../base/maps.js';
 import { lossesReportedMax } from '../limits.js';
 import { type DecodedState, decodeRecords, type RecordSink } from '../record_codec.js';
 import { type EntryAccess, SegmentedGroup } from '../segmented_group.js';
@@ -113,6 +112,12 @@ export class Replay implements RecordSink {
   #groupFor(groupId: number): SegmentedGroup {
     const cached = this.#groupCache[groupId % groupCacheSize];
     if (cached?.groupId === groupId) return cached;
-    return getOrInsert(this.groups, groupId, () => new SegmentedGroup(groupId, this.#host));
+    let group = this.groups.get(groupId);
+    if (group === undefined) {
+      group = new SegmentedGroup(groupId, this.#host);
+      this.groups.set(groupId, group);
+    }
+    this.#groupCache[groupId % groupCacheSize] = group;
+    return group;
   }
 }
