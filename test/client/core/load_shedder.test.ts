@@ -1,5 +1,6 @@
 import t from 'tap';
 import { LoadControl } from '../../../src/client/core/load/load_control.js';
+import type { Operation } from '../../../src/client/core/router/operation.js';
 
 const timeoutMs = 10_000;
 
@@ -57,6 +58,26 @@ void t.test('shedding begins on time in an iteration that the callers keep from 
   for (let at = 0; at < 16; at++, serve()) t.ok(admits((waiting += 1_000)));
   stall(900);
   t.equal(admits(waiting + 9_000), false);
+  t.end();
+});
+
+void t.test('the pause between two bursts does not get the second one refused', (t) => {
+  const { load, serve } = createLoad();
+  t.ok(load.shedder.admits(2_000, 300));
+  for (let at = 0; at < 6; at++) serve();
+  t.ok(load.shedder.admits(2_000, 1_000));
+  t.end();
+});
+
+void t.test('after an earlier stall, calls for an unavailable shard still do not count as waiting', (t) => {
+  let nowMs = 0;
+  const load = new LoadControl(4_096, { nowMs: () => nowMs, nextTurn: (fn) => fn() });
+  const serve = (tookMs: number): void =>
+    load.recordCompleted({ lane: 'queued', isBackground: false, queuedMs: ++nowMs - tookMs } as Operation);
+  for (let at = 0; at < 400; at++) serve(500);
+  let parked = 0;
+  for (; parked < 4_000 && load.admits(timeoutMs, { waiting: 0, continued: 0, inFlight: parked }); parked++) serve(100);
+  t.equal(parked, 4_000);
   t.end();
 });
 

@@ -43,6 +43,8 @@ export class LoadControl {
   /** The average latency of recent calls, including their wait in this client, and when it was last high. */
   #callMs = 0;
   #slowAtMs: number | null = null;
+  /** Whether a call was refused since the last one finished. */
+  #hasRefused = false;
 
   constructor(inFlightOps: number, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>) {
     this.#runtime = runtime;
@@ -63,7 +65,9 @@ export class LoadControl {
     const waiting = backlog.waiting + excess;
     // While the window is still large, the queue forms at the stores.
     const isCongested = waiting >= waitingOpsMin || !this.window.isUncongested;
-    return !isCongested || this.shedder.admits(timeoutMs, waiting, backlog.inFlight - excess);
+    if (!isCongested || this.shedder.admits(timeoutMs, waiting, backlog.inFlight - excess)) return true;
+    this.#hasRefused = true;
+    return false;
   }
 
   /** Whether an operation that has not been sent must be dropped. */
@@ -99,7 +103,9 @@ export class LoadControl {
     this.shedder.recordServed();
     this.#callMs += (nowMs - queuedMs - this.#callMs) / serviceSamplesMin;
     // Shedding keeps the latency just below the target, which must not end it.
-    if (this.#callMs > (this.#slowAtMs === null ? serviceTargetMs : serviceTargetMs / 4)) this.#slowAtMs = nowMs;
+    const isShedding = this.#hasRefused && this.#slowAtMs !== null;
+    if (this.#callMs > (isShedding ? serviceTargetMs / 4 : serviceTargetMs)) this.#slowAtMs = nowMs;
+    this.#hasRefused = false;
   }
 
   /** Records a successful response. */

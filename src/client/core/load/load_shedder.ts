@@ -130,7 +130,7 @@ export class LoadShedder {
     const floodCalls = limits.flood.calls * Math.max(1, timeoutMs / limits.timeoutMsDefault);
     if (this.#growthIntervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
     // The current interval counts too, because callers that saturate the process keep it from ending.
-    return this.#growthMs + (this.#isGrowing() ? this.#addedGrowthMs(this.#lastActiveMs) : 0) > sustainedMs;
+    return this.#growthMs + (this.#isGrowing() ? this.#countedMs(this.#lastActiveMs) : 0) > sustainedMs;
   }
 
   #isGrowing(): boolean {
@@ -138,8 +138,8 @@ export class LoadShedder {
   }
 
   /** A long interval may be a stall, but also a process whose callers leave it no time to read responses. */
-  #addedGrowthMs(nowMs: number): number {
-    return this.#calmMs + Math.min(nowMs - this.#intervalStartMs, limits.overloadGapMs);
+  #countedMs(nowMs: number): number {
+    return Math.min(nowMs - this.#intervalStartMs, limits.overloadGapMs);
   }
 
   #deliverRefusals(): void {
@@ -166,7 +166,7 @@ export class LoadShedder {
     const calmMs = this.#hasArrivalInInterval ? elapsedMs : limits.overloadIntervalMs;
     if (this.#isGrowing()) {
       this.#growthIntervals = this.#growthMs === null ? 1 : this.#growthIntervals + 1;
-      this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + this.#addedGrowthMs(nowMs);
+      this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + this.#calmMs + this.#countedMs(nowMs);
       this.#calmMs = 0;
     } else if (this.#growthMs !== null && (this.#calmMs += calmMs) > limits.overloadGapMs) {
       this.#growthMs = null;
