@@ -109,8 +109,8 @@ export abstract class RedisSession implements RedisCaller {
   replyMode: 'on' | 'off' | 'skip-next' | 'skip' = 'on';
   transaction: OpenTransaction | null = null;
   readonly watched = new Map<string, WatchedKey>();
-  /** True if a WATCH has failed, so that the next transaction would run without its guard. */
-  hasFailedWatch = false;
+  /** A digest of the keys of a WATCH that has failed. Until a retry succeeds, EXEC would lack its guard. */
+  failedWatch: string | null = null;
   /** The number under which the shard leaders count this connection's failed EXECs, or 0 before the first. */
   writerId = 0;
   /** When the retry hold for the latest EXEC ends at the latest, or null if it got none. */
@@ -188,7 +188,7 @@ export abstract class RedisSession implements RedisCaller {
   unwatch(): void {
     for (const { absence } of this.watched.values()) absence?.close();
     this.watched.clear();
-    this.hasFailedWatch = false;
+    this.failedWatch = null;
   }
 
   protected unsubscribe(): void {

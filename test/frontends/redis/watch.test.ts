@@ -1,5 +1,6 @@
 import t from 'tap';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { SkerryError } from '../../../src/client/errors.js';
 import { keyRow } from '../../../src/frontends/redis/data/rows.js';
 import { watchedKeysMax } from '../../../src/frontends/redis/limits.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
@@ -41,7 +42,9 @@ t.test('WATCH of a missing key', async (t) => {
 
   await t.test('commits after commands that leave it missing', async (t) => {
     const harmless =
-      'SET {k}near 1; DEL k; FLUSHDB; LPOP k; LTRIM k 1 0; LREM k 0 a; SREM k a; SPOP k; HDEL k a; ZREM k a; ZPOPMIN k; ZADD k XX 1 a; ZREMRANGEBYSCORE k 0 1; SINTERSTORE k none; RPUSHX k a; XTRIM k MAXLEN 0';
+      'SET {k}near 1; DEL k; FLUSHDB; LPOP k; LTRIM k 1 0; LREM k 0 a; SREM k a; SPOP k; ' +
+      'HDEL k a; ZREM k a; ZPOPMIN k; ZADD k XX 1 a; ZREMRANGEBYSCORE k 0 1; ' +
+      'SINTERSTORE k none; RPUSHX k a; XTRIM k MAXLEN 0';
     for (const line of harmless.split('; ')) t.strictSame(await commitsAfter(send(line)), [true, true], line);
   });
 
@@ -65,6 +68,19 @@ t.test('WATCH of a missing key', async (t) => {
       );
       t.equal(value, 'aborted');
     }
+  });
+
+  await t.test('commits once a failed WATCH has been repeated', async (t) => {
+    const commitAfterWatching = async (key: string): Promise<unknown> => {
+      const failure = () => Promise.reject(new SkerryError('SERVER_BUSY', 'busy'));
+      const { restore } = t.capture(KeyspaceClient.prototype, 'watchAbsence', failure);
+      await t.rejects(watcher.watch('k'));
+      restore();
+      await watcher.watch(key);
+      return watcher.multi().echo('done').exec();
+    };
+    await t.rejects(commitAfterWatching('another'), /EXECABORT/);
+    t.strictSame(await commitAfterWatching('k'), [[null, 'done']]);
   });
 
   await t.test('discards the transaction after a rejected WATCH or EXEC', async (t) => {

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { retryHoldMsMax } from '../../../base/limits.js';
 import type { OpenTransaction, RedisSession, SessionCommands, WatchedKey } from '../frontend.js';
 import type { Keys } from '../data/keys.js';
@@ -45,8 +46,11 @@ export const transactionCommands: SessionCommands = {
 
 async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   // A client that pipelines its transaction sees an error of this command only after EXEC.
-  const { hasFailedWatch } = session;
-  session.hasFailedWatch = true;
+  const digest = keys
+    .reduce((hash, key) => hash.update(`${key.length} `).update(key), createHash('sha1'))
+    .digest('hex');
+  const otherFailure = session.failedWatch === digest ? null : session.failedWatch;
+  session.failedWatch = otherFailure === null ? digest : 'several';
   session.authorize('watch', { access: 'read' }, keys);
   const { database } = session;
   const watchName = (key: Buffer): string => `${database} ${key.toString('latin1')}`;
@@ -65,7 +69,7 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   const reply = await session.onKeys(keys, run, { hasRetryHold: session.hasRetryHold });
   if (reply !== ok) return reply;
   await watchMissingKeys(session);
-  session.hasFailedWatch = hasFailedWatch;
+  session.failedWatch = otherFailure;
   return ok;
 }
 
@@ -93,10 +97,10 @@ async function execute(session: RedisSession): Promise<Reply> {
   session.transaction = null;
   session.watched.clear();
   try {
-    if (session.hasFailedWatch) throw new RedisError('EXECABORT Transaction discarded because its WATCH failed.');
+    if (session.failedWatch !== null) throw new RedisError('EXECABORT Transaction discarded because its WATCH failed.');
     return await commit(session, transaction, watched);
   } finally {
-    session.hasFailedWatch = false;
+    session.failedWatch = null;
     for (const { absence } of watched) absence?.close();
   }
 }
