@@ -192,7 +192,7 @@ export class AdminClient {
     if (!request.wait || !isUnfinished) return operator;
     // Placement limits the time of a call, and then returns the operator as it is.
     const message = `the wait has ended, but operator ${operator.operatorId} continues: see skerry operator list`;
-    throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'OPERATOR_UNFINISHED' } });
+    throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_UNFINISHED' } });
   }
 
   /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */

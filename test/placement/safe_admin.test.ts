@@ -142,7 +142,7 @@ t.test('a wait that ends before its operator fails, and the operator continues',
   const wait = waiters.wait.bind(waiters);
   waiters.wait = (condition, timeoutMs) => wait(condition, Math.min(timeoutMs, 10_000));
   const adding = admin.addReplica({ shardId, storeId: held.storeId, learner: false, wait: true });
-  await assertRejects(t, clock.resolve(adding), { details: { reason: 'OPERATOR_UNFINISHED' } });
+  await assertRejects(t, clock.resolve(adding), { code: 'UNDETERMINED', details: { reason: 'OPERATOR_UNFINISHED' } });
   t.equal((await clock.resolve(admin.listOperators())).length, 1);
 });
 
