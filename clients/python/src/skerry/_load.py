@@ -24,7 +24,7 @@ _SHED_ERROR = SkerryError(
 def shed_error() -> SkerryError:
     """Copies an error, because the constructor would be most of the cost of a refusal."""
     error = Exception.__new__(type(_SHED_ERROR), *_SHED_ERROR.args)
-    error.__dict__ = _SHED_ERROR.__dict__.copy()
+    error.__dict__ = {**_SHED_ERROR.__dict__, "details": {"limit": SHED_LIMIT}}
     return error
 
 
