@@ -54,7 +54,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: "machine?.phase === 'uninitialized' ? machine : undefined",
     replace: 'undefined',
     about: 'a replica without its first snapshot outlives its shard',
-    foundBy: { seed: 2, focus: 'absences', steps: 400 },
+    foundBy: { seed: 1, focus: 'absences', steps: 400 },
   },
   {
     name: 'forgotten-merge-blocks-snapshot',
@@ -63,7 +63,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'isOlder && this.#mergedAway.has(other)',
     replace: 'false',
     about: 'a store that has missed more merges than a shard remembers never gets a replica of that shard',
-    foundBy: { seed: 6, focus: 'absences', steps: 400 },
+    foundBy: { seed: 2, focus: 'absences', steps: 400 },
   },
   {
     name: 'follower-keeps-deleted-leaders',

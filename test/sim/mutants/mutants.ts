@@ -373,7 +373,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '?.mayExpire === true',
     replace: '?.mayExpire === null',
     about: 'a replica that began with a snapshot never removes expired entries (INV-50)',
-    foundBy: { seed: 29, focus: 'expiry', steps: 120 },
+    foundBy: { seed: 25, focus: 'expiry', steps: 120 },
   },
   {
     name: 'lock-without-end',
@@ -382,7 +382,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
     about: 'a holder that was partitioned or paused continues as if it held its lock',
-    foundBy: { seed: 2, focus: 'locks', steps: 120 },
+    foundBy: { seed: 15, focus: 'locks', steps: 120 },
   },
   {
     name: 'lock-that-waits-for-its-timer',
@@ -391,7 +391,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
     about: 'a holder continues after a stall until a timer reports that its lock is lost',
-    foundBy: { seed: 2, focus: 'locks', steps: 120 },
+    foundBy: { seed: 10, focus: 'locks', steps: 120 },
   },
   {
     name: 'holding-nothing',
@@ -400,7 +400,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 9, focus: 'locks', steps: 400 },
+    foundBy: { seed: 2, focus: 'locks', steps: 400 },
   },
   {
     name: 'wait-for-a-store-that-is-down',
