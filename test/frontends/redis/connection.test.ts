@@ -289,6 +289,7 @@ t.test('a long transaction yields to the event loop', async (t) => {
   const session = {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),
+    failedWatch: null,
     frontend: { runtime: { nowMs: () => nowMs, nextTurn, random: () => 0.5 } },
     authorize: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
