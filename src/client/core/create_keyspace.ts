@@ -27,7 +27,7 @@ export interface KeyspaceShape {
  * which may be thousands. The placement service continues on its own, and this function polls its progress.
  *
  *     create ──response──▶ done
- *       │ interrupted: outcome unknown
+ *       │ interrupted, or not ready yet
  *       ▼
  *     poll ──exists (and is ready, with `wait`)──▶ done
  *       ▲ ├──exists, not ready──▶ poll again
@@ -48,7 +48,11 @@ export async function createKeyspace(
   if (await exists(calls)) return calls.create();
   let unknown: SkerryError;
   try {
-    return await calls.create();
+    const created = await calls.create();
+    if (!shape.wait || created.state === KeyspaceState.READY) return created;
+    // Placement also responds when it loses its leadership, or at its own time limit.
+    const message = `keyspace ${JSON.stringify(shape.name)} exists, but is not ready yet: see skerry cluster health`;
+    unknown = new SkerryError('UNDETERMINED', message);
   } catch (error) {
     if (!wasInterrupted(error)) throw error;
     unknown = error;

@@ -63,6 +63,11 @@ t.test('a keyspace is created with one request if it gets a response', async (t)
   t.strictSame(asked, { create: 1, list: 0 });
 });
 
+t.test('the wait continues if placement responds before the keyspace is ready', async (t) => {
+  t.equal(await scripted([creating], [[creating], [ready]]).run(), ready);
+  await assertRejects(t, scripted([creating], [[creating]]).run(), { code: 'UNDETERMINED', message: /not ready/ });
+});
+
 t.test('a rejection of the first attempt is returned', async (t) => {
   const { asked, run } = scripted([failure('ALREADY_EXISTS')], [[ready]]);
   await assertRejects(t, run(), { code: 'ALREADY_EXISTS' });
