@@ -18,7 +18,7 @@ const secondBinding = '@harperfast';
 function withoutSlowStores(text: string): string {
   return text
     .replace(/^(healthy\n)?PROBLEM +COMMAND\n(.*(was|marked as) slow.*\n)+/m, 'healthy\n')
-    .replace(/Status: unhealthy; [^;\n]*marked as slow[^;\n]*$/m, 'Status: healthy');
+    .replace(/Status: unhealthy(; [^;\n]*marked as slow[^;\n]*)+$/m, 'Status: healthy');
 }
 
 /** Removes what differs between two tours: the ids, and which shard is in which row. */
@@ -97,12 +97,22 @@ export async function checkFirstSteps(t: Test, projects: Projects, directory: st
     const stores = storesOf(await admin.getShard(shardId));
     t.strictSame([stores.includes(from), stores.includes(to)], [false, true], 'the replica has moved back');
 
-    process.kill(Number(must(/kill -9 ([1-9]\d*)/.exec(text)?.[1], 'the pid of a store')), 'SIGKILL');
+    const findPid = (storeId: number): number =>
+      Number(must(new RegExp(`pid ([1-9]\\d*), store id ${storeId}\\)`).exec(text)?.[1], 'the pid of a store'));
+    const [pid, suggested = 0] = /kill -9 (\d+) +# store (\d+)/.exec(text)?.slice(1).map(Number) ?? [];
+    t.equal(pid, findPid(suggested), 'the suggested process is that store');
+    // Since the tour, the balancer or a slow mark may have moved all leaders away from the suggested store.
+    const others = (await shardsOf(admin, 'default')).filter(({ route }) => route?.shard?.shardId !== shardId);
+    const leaders = others.filter(isSettled).map(leaderOf);
+    process.kill(findPid(leaders.includes(suggested) ? suggested : must(leaders[0], 'a leader')), 'SIGKILL');
     const printed = await waitFor(/RESULT\n/);
     const shapes = new Set(withoutSlowStores(printed).split('\n').map(toShape));
     const documented = blocks('README.md', 'text').join('');
     assertMatch(t, documented, /Status: healthy[^]*kept its leader[^]*elected a new leader/);
     const missing = documented.split('\n').filter((line) => !shapes.has(toShape(line)));
-    t.strictSame(missing, [], 'the playground has printed each line that the README shows', { printed });
+    t.strictSame(missing, [], 'the playground has printed each line that the README shows', {
+      missing,
+      summaries: printed.match(/(Status:|It led).*/g),
+    });
   });
 }

@@ -24,3 +24,6 @@ export const electionWaitMsMax = 20_000;
 /** Placement may be changing a shard that the tour has chosen. The tour then pauses and chooses again. */
 export const changeAttemptsMax = 300;
 export const changeRetryMs = 100;
+
+/** The tour reports a problem of the cluster if it has lasted for this many of those pauses. */
+export const healthAttemptsMax = 20;

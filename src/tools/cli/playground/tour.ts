@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { plural } from '../../../base/plural.js';
 import { type AdminClient, SkerryClient, SkerryError } from '../../../client/index.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
@@ -8,6 +9,7 @@ import type { ShardView } from '../commands/shard_view.js';
 import { transferInFlightMax } from '../limits.js';
 import type { LocalCluster } from '../../local_cluster/local_cluster.js';
 import { reportElections } from './elections.js';
+import { changeRetryMs, healthAttemptsMax } from './limits.js';
 import { cityKey, sampleCities } from './sample_cities.js';
 import { formatMove, type Move, moveReplicaTo, splitShard } from './shard_changes.js';
 import { formatShards, readShards } from './shard_table.js';
@@ -33,8 +35,8 @@ async function runTour(cluster: LocalCluster, admin: AdminClient, aborted: Abort
   } finally {
     client.close();
   }
+  const { health, findings } = await readSettledStatus(admin);
   const shards = await readShards(admin);
-  const { health, findings } = clusterView(await admin.clusterStatus());
   await say(`\nThe cluster now has ${plural(shards.length, 'shard')} on ${cluster.stores.length} stores:`);
   const status = [describeHealth(health, true), ...findings.map(({ problem }) => problem)].join('; ');
   await say(`${formatShards(shards)}  Status: ${status}\n`);
@@ -47,6 +49,15 @@ async function runTour(cluster: LocalCluster, admin: AdminClient, aborted: Abort
     // The user may kill placement or enable authentication, and the servers must keep running then.
     message(`The playground no longer reports elections: ${error.message}`);
     await once(aborted, 'abort');
+  }
+}
+
+/** The balancer is moving leaders to the new store, so a shard can lack one for a moment. */
+async function readSettledStatus(admin: AdminClient): Promise<ReturnType<typeof clusterView>> {
+  for (let attempt = 1; ; attempt++) {
+    const status = clusterView(await admin.clusterStatus());
+    if (status.health === 'sound' || attempt === healthAttemptsMax) return status;
+    await sleep(changeRetryMs);
   }
 }
 
