@@ -1,6 +1,5 @@
 import t from 'tap';
 import { LoadControl } from '../../../src/client/core/load/load_control.js';
-import type { Operation } from '../../../src/client/core/router/operation.js';
 
 const timeoutMs = 10_000;
 
@@ -55,7 +54,10 @@ void t.test('an overload outlasts an iteration of the event loop that only refus
 void t.test('shedding begins on time in an iteration that the callers keep from ending', (t) => {
   const { stall, serve, admits } = createLoad();
   let waiting = 0;
-  for (let at = 0; at < 16; at++, serve()) t.ok(admits((waiting += 1_000)));
+  for (let at = 0; at < 16; at++) {
+    t.ok(admits((waiting += 1_000)));
+    serve();
+  }
   stall(900);
   t.equal(admits(waiting + 9_000), false);
   t.end();
@@ -73,7 +75,7 @@ void t.test('after an earlier stall, calls for an unavailable shard still do not
   let nowMs = 0;
   const load = new LoadControl(4_096, { nowMs: () => nowMs, nextTurn: (fn) => fn() });
   const serve = (tookMs: number): void =>
-    load.recordCompleted({ lane: 'queued', isBackground: false, queuedMs: ++nowMs - tookMs } as Operation);
+    load.recordCompleted({ lane: 'queued', isBackground: false, queuedMs: ++nowMs - tookMs });
   for (let at = 0; at < 400; at++) serve(500);
   let parked = 0;
   for (; parked < 4_000 && load.admits(timeoutMs, { waiting: 0, continued: 0, inFlight: parked }); parked++) serve(100);

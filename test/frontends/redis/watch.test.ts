@@ -74,7 +74,7 @@ t.test('WATCH of a missing key', async (t) => {
     const commitAfterWatching = async (key: string): Promise<unknown> => {
       const failure = () => Promise.reject(new SkerryError('SERVER_BUSY', 'busy'));
       const { restore } = t.capture(KeyspaceClient.prototype, 'watchAbsence', failure);
-      await t.rejects(watcher.watch('k'));
+      await t.rejects(watcher.watch('k'), /busy/);
       restore();
       await watcher.watch(key);
       return watcher.multi().echo('done').exec();

@@ -21,6 +21,7 @@ import { LoadShedder } from './load_shedder.js';
 import { OverloadBudgets, type OverloadRejection } from './overload_budget.js';
 import { ServiceTime } from './service_time.js';
 
+type Completed = Pick<Operation, 'lane' | 'isBackground' | 'queuedMs'>;
 type Backlog = Pick<ClientAdmission<Operation>, 'waiting' | 'inFlight' | 'continued'>;
 
 /**
@@ -98,7 +99,7 @@ export class LoadControl {
   }
 
   /** Records an operation that has its result. The later requests of a call that has begun do not count. */
-  recordCompleted({ lane, isBackground, queuedMs }: Operation, nowMs = this.#runtime.nowMs()): void {
+  recordCompleted({ lane, isBackground, queuedMs }: Completed, nowMs = this.#runtime.nowMs()): void {
     if (lane !== 'queued' || isBackground) return;
     this.shedder.recordServed();
     this.#callMs += (nowMs - queuedMs - this.#callMs) / serviceSamplesMin;
