@@ -95,6 +95,8 @@ export interface RangeSize {
    * engine was opened.
    */
   readonly complete: boolean;
+  /** Marks a thorough estimate in which some part is still a guess. Further calls count those parts. */
+  readonly isRough?: true;
   /**
    * A position that divides `bytes` into about equal parts, which need not be the key of a row. It is present
    * only for large ranges, and only if the engine knows one without a scan.

@@ -242,13 +242,15 @@ export class SizeMap {
     let bytes = 0;
     let keys = 0;
     let complete = true;
+    let isRough = false;
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
       bytes += estimateBytes(bucket);
       keys += estimateKeys(bucket);
       if (bucket.accuracy === 'unseen' || (thorough && bucket.accuracy === 'restored')) complete = false;
+      isRough ||= thorough && (bucket.accuracy !== 'counted' || this.#predatesTracking(bucket));
     }
-    const size = { bytes: Math.round(bytes), keys: Math.round(keys), complete };
+    const size = { bytes: Math.round(bytes), keys: Math.round(keys), complete, ...(isRough && { isRough }) };
     const middle = bytes < middleBytesMin ? null : this.#findMiddle(first, last, bytes);
     return middle === null ? size : { ...size, middle };
   }
@@ -333,9 +335,13 @@ export class SizeMap {
     const rowBytes = bucket.keys === 0 ? 0 : bucket.bytes / bucket.keys;
     const churn = Math.max(bucket.putBytes, Math.abs(bucket.addedBytes)) + bucket.deletedKeys * rowBytes;
     if (!thorough) return churn > bucket.bytes * churnShareMax * bucket.recountFactor ? churn : 0;
-    // Sampling may have missed the writes from before the tracking began.
-    if (bucket.writesAtCount < (this.#trackedSince ?? 0)) return churn + 1;
+    if (this.#predatesTracking(bucket)) return churn + 1;
     return bucket.deletedKeys > 0 || churn > bucket.bytes * thoroughChurnShareMax ? churn : 0;
+  }
+
+  /** Sampling may have missed the writes from before the tracking began. */
+  #predatesTracking(bucket: Bucket): boolean {
+    return bucket.writesAtCount < (this.#trackedSince ?? 0);
   }
 
   /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */

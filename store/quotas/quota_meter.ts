@@ -63,7 +63,8 @@ export class QuotaMeter {
     for (let isStable = false; !isStable && estimates < estimatesMax; estimates++) {
       const before = size;
       size = await estimate();
-      isStable = size.complete && size.bytes === before.bytes;
+      // Counting one part of a guess leaves the total unchanged, however wrong the guess is.
+      isStable = size.isRough !== true && size.bytes === before.bytes;
     }
     // After a split, the size would include the rows of the new shard.
     if (size.complete && machine.shard === shard) this.#options.measured(shard.shardId, size);

@@ -221,8 +221,8 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   approximateSize(start: Buffer, end: Buffer, thorough = false): Promise<RangeSize> {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
     const call = { kind: 'size', thorough } as const;
-    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [], packed }) => {
-      const size = { bytes, keys, complete: complete === 1 };
+    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete, rough] = [], packed }) => {
+      const size: RangeSize = { bytes, keys, complete: complete === 1, ...(rough === 1 && { isRough: true }) };
       const [middle = null] = unpackBuffers(packed);
       return middle === null ? size : { ...size, middle };
     });

@@ -370,9 +370,9 @@ class Storage {
   }
 
   #estimateSize(id: number, start: Buffer, end: Buffer, thorough: boolean): ReplyBody | null {
-    const toReply = ({ bytes, keys, complete, middle }: RangeSize): ReplyBody => {
+    const toReply = ({ bytes, keys, complete, isRough, middle }: RangeSize): ReplyBody => {
       this.#sizeSaver.saveIfDue();
-      return { numbers: [bytes, keys, Number(complete)], packed: packBuffers([middle ?? null]) };
+      return { numbers: [bytes, keys, Number(complete), isRough ? 1 : 0], packed: packBuffers([middle ?? null]) };
     };
     if (!this.#scans.usesReaders()) return toReply(this.#sizes.estimate(start, end, thorough));
     estimateInReaders(this.#sizes.estimateInSteps(start, end, thorough), this.#scans, this.#scans.reader, (size) =>
