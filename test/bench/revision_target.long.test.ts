@@ -36,6 +36,9 @@ function repository(owner: Pick<typeof t, 'testdir' | 'teardown'>): string {
   return directory;
 }
 
+// On Node.js 22 and later, npm would keep its own cache in the temporary directory.
+process.env['NODE_DISABLE_COMPILE_CACHE'] = '1';
+
 t.test('builds a revision separately, runs it with its own client, and cleans up', async (t) => {
   const directory = repository(t);
   const { TMPDIR: before } = process.env;
