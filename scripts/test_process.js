@@ -18,9 +18,15 @@ const killSecondsMax = fileSecondsMax + 30;
 const linesShownMax = 40;
 
 /**
- * Tests keep all cores busy and run most code only briefly, so helper threads and inlining do not pay off.
+ * Tests keep all cores busy and run most code only briefly, so helper threads, inlining and early optimization
+ * do not pay off. The last flag, which V8 has renamed, is 15 times its default.
  */
-const v8Flags = ['--single-threaded-gc', '--no-turbo-inlining', '--min-semi-space-size=16'];
+const v8Flags = [
+  '--single-threaded-gc',
+  '--no-turbo-inlining',
+  '--min-semi-space-size=16',
+  process.version.startsWith('v20.') ? '--interrupt-budget=1000000' : '--invocation-count-for-turbofan=45000',
+];
 
 const script = (name) => fileURLToPath(new URL(name, import.meta.url));
 
