@@ -2,6 +2,7 @@ import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
+import type { WitnessedMembers } from '../../src/gen/skerry/v1/meta.js';
 import { type DescribeStoreResponse, PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import {
@@ -23,7 +24,7 @@ export interface GenerationCheckOptions {
   readonly runtime: Runtime;
   readonly paced: PacedWork;
   readonly memberId: number;
-  readonly ancestry: Pick<AncestryTracker, 'check' | 'ownRestore' | 'refuseDespiteRestore'>;
+  readonly ancestry: Pick<AncestryTracker, 'check' | 'acceptsRestore' | 'restoreName' | 'refuseDespiteRestore'>;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
@@ -72,12 +73,26 @@ export class GenerationCheck {
 
   /** True while this member runs on an accepted copy that most stores have not confirmed yet. */
   get isRestoreUnconfirmed(): boolean {
-    return this.#isStarting && this.#options.ancestry.ownRestore.isNew;
+    return this.#isStarting && this.#options.ancestry.acceptsRestore;
+  }
+
+  /**
+   * Refuses this member's accepted copy if a store that was not restored with it has seen a later state. The
+   * copy would overwrite the store's newer keyspaces and users, which a recovery of placement keeps.
+   * `seemsRestored` decides for a store that names no restore, because older stores never do.
+   */
+  checkRestore(storeId: number, records: WitnessedMembers | undefined, seemsRestored: boolean): void {
+    const { memberId, ancestry } = this.#options;
+    const witnessed = records?.byMemberId[memberId];
+    const isRestored = records?.restoreName === undefined ? seemsRestored : records.restoreName === ancestry.restoreName;
+    if (witnessed === undefined || isRestored) return;
+    const evidence = `store ${storeId} has not accepted a restore of the same name, and has seen a later state`;
+    ancestry.refuseDespiteRestore(witnessed, evidence);
   }
 
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
-    if ((await Promise.all(this.#askStores(this.#options.ancestry.ownRestore.isNew))).includes(true)) return false;
+    if ((await Promise.all(this.#askStores(this.#options.ancestry.acceptsRestore))).includes(true)) return false;
     this.#isStarting = !this.#doMostConfirm();
     return true;
   }
@@ -156,10 +171,7 @@ export class GenerationCheck {
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
       const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
-      // The copy would overwrite the store's newer keyspaces and users, which a recovery of placement keeps.
-      if (isRestore && witnessed !== undefined && reply.acceptsRestore !== true) {
-        ancestry.refuseDespiteRestore(witnessed, `store ${storeId} was not restored, and has seen a later state`);
-      }
+      if (isRestore) this.checkRestore(storeId, reply.store.witnessedMembers, reply.acceptsRestore === true);
       if (ancestry.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
       return false;
     });

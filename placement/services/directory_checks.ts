@@ -2,6 +2,7 @@ import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_
 import type { RegisterStoreRequest } from '../../src/gen/skerry/v1/placement.js';
 import { currentRunId, judgeAncestry, type Ancestry } from '../../src/model/ancestry.js';
 import { failedPrecondition, placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
+import type { GenerationCheck } from '../members/generation_check.js';
 import type { ClusterState } from '../state/cluster_state.js';
 
 /*
@@ -12,10 +13,10 @@ import type { ClusterState } from '../state/cluster_state.js';
 
 interface Member {
   readonly state: Pick<ClusterState, 'stores' | 'shards'>;
-  readonly generationCheck?: { readonly isRestoreUnconfirmed: boolean };
+  readonly generationCheck?: Pick<GenerationCheck, 'isRestoreUnconfirmed' | 'checkRestore'>;
   readonly options: {
     readonly memberId: number;
-    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present' | 'refuseDespiteRestore'>;
+    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present'>;
   };
 }
 
@@ -112,8 +113,8 @@ function checkOwnDirectory(
   // A request must not stop this member unless its sender has really seen the log.
   if (witnessed?.logId !== ancestry.present().logId) return null;
   // The member may have started before this store, whose newer keyspaces and users it would overwrite.
-  if (generationCheck?.isRestoreUnconfirmed === true && lineage?.restoredAtMs === 0)
-    ancestry.refuseDespiteRestore(witnessed, `store ${storeId} was not restored, and has seen a later state`);
+  if (generationCheck?.isRestoreUnconfirmed === true)
+    generationCheck.checkRestore(storeId, witnessedMembers, lineage?.restoredAtMs !== 0);
   if (ancestry.check(witnessed, `store ${storeId}`)) return null;
   const message = `placement member ${memberId} has run with another copy of its data directory`;
   return { error: { ...placementUnavailable(''), message } };

@@ -42,7 +42,7 @@ interface PlacementSessionOptions extends Pick<
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
-  readonly ancestry: Pick<StoreParts['ancestry'], 'present' | 'check' | 'reportPosition' | 'members'>;
+  readonly ancestry: Pick<StoreParts['ancestry'], 'present' | 'check' | 'reportPosition' | 'members' | 'restoreName'>;
   readonly catalog: Pick<StoredCatalog, 'update' | 'digest'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
@@ -100,7 +100,8 @@ export class PlacementSession {
 
   /** What this store remembers of the members' data directories. */
   witnessedMembers(): WitnessedMembers {
-    return { byMemberId: this.#options.ancestry.members.recallAll() };
+    const { members, restoreName } = this.#options.ancestry;
+    return { byMemberId: members.recallAll(), restoreName };
   }
 
   /** Sends the store's report without waiting for the next interval. */

@@ -161,7 +161,7 @@ export class Registration {
       const ancestry = this.#ancestry;
       const ancestries = ancestry && {
         lineage: ancestry.present(),
-        witnessedMembers: { byMemberId: ancestry.members.recallAll() },
+        witnessedMembers: { byMemberId: ancestry.members.recallAll(), restoreName: ancestry.restoreName },
       };
       const current = { supportedVersions, generation: members.generation, ...ancestries };
       return connector.registerStore(member, { ...store(), ...change, ...current });

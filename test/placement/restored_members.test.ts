@@ -33,7 +33,16 @@ async function start(t: Test, placements: number) {
     await clock.resolve(client.set('key', value));
     return String(await clock.resolve(client.get('key')));
   };
-  return { ...whole, refused, copy, restore, bootAll, writeAndRead };
+  const bootRestoredMember = async (): Promise<void> => {
+    const machine = whole.member(0);
+    machine.acceptRestore = 'monday';
+    machine.boot();
+    await clock.resolve(machine.booted());
+    // A real member makes this check before it serves.
+    void must(machine.member, 'a member').generationCheck.start();
+    await clock.advance(witnessedMs);
+  };
+  return { ...whole, refused, copy, restore, bootAll, bootRestoredMember, writeAndRead };
 }
 
 t.test('the stores refuse an old copy of the only member, and accept its latest directory', async (t) => {
@@ -88,7 +97,7 @@ furtherTest(t, 'a store that an old copy of placement does not know exposes it, 
 for (const isStoreRestored of [false, true]) {
   const outcome = isStoreRestored ? 'runs with restored stores' : 'is refused by intact stores';
   t.test(`an old copy of a member that has accept_restore ${outcome}`, async (t) => {
-    const { clock, cluster, member, refused, copy, restore } = await start(t, 1);
+    const { clock, cluster, refused, copy, restore, bootRestoredMember } = await start(t, 1);
     const old = copy(cluster.placements);
     await clock.advance(witnessedMs);
     restore(old);
@@ -98,12 +107,7 @@ for (const isStoreRestored of [false, true]) {
       store.boot();
     }
     await clock.advance(3_000);
-    member(0).acceptRestore = 'monday';
-    member(0).boot();
-    await clock.resolve(member(0).booted());
-    // A real member makes this check before it serves.
-    void must(member(0).member, 'a member').generationCheck.start();
-    await clock.advance(witnessedMs);
+    await bootRestoredMember();
     t.equal(refused.size, isStoreRestored ? 0 : 1);
   });
 
@@ -118,6 +122,45 @@ for (const isStoreRestored of [false, true]) {
     await clock.resolve(member(0).booted());
     await clock.resolve(must(member(0).member, 'a member').generationCheck.start());
     await clock.until(() => cluster.placementLeader() !== null, 'the copy leads');
+    for (const store of cluster.stores) {
+      if (isStoreRestored) store.acceptRestore = 'monday';
+      store.boot();
+    }
+    await clock.advance(witnessedMs);
+    t.equal(refused.size, isStoreRestored ? 0 : 1);
+  });
+}
+
+for (const areStoresDown of [false, true]) {
+  const when = areStoresDown ? 'start after it' : 'are running';
+  t.test(`a restored member is refused by stores that accepted an earlier restore and ${when}`, async (t) => {
+    const { clock, cluster, member, refused, copy, restore, bootAll, bootRestoredMember } = await start(t, 1);
+    const old = copy(cluster.placements);
+    for (const store of cluster.stores) {
+      store.kill();
+      store.acceptRestore = 'sunday';
+    }
+    await bootAll();
+    for (const store of areStoresDown ? cluster.stores : []) store.powerCut();
+    restore(old);
+    await bootRestoredMember();
+    for (const store of cluster.stores) store.boot();
+    await clock.advance(witnessedMs);
+    t.ok(refused.has(member(0)));
+  });
+}
+
+for (const isStoreRestored of [false, true]) {
+  const outcome = isStoreRestored ? 'runs with restored stores' : 'is refused by intact stores';
+  t.test(`a restored member that restarts before it has met a store ${outcome}`, async (t) => {
+    const { clock, cluster, member, refused, copy, restore, bootRestoredMember } = await start(t, 1);
+    const old = copy(cluster.placements);
+    await clock.advance(witnessedMs);
+    for (const store of cluster.stores) store.powerCut();
+    restore(old);
+    await bootRestoredMember();
+    member(0).kill();
+    await bootRestoredMember();
     for (const store of cluster.stores) {
       if (isStoreRestored) store.acceptRestore = 'monday';
       store.boot();

@@ -182,7 +182,7 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
     ancestry: {
       present: () => ancestryOf([1, 0]),
       check: () => true,
-      reportPosition: () => 0,
+      reportPosition: () => 0, restoreName: undefined,
       members: new Witness({ nowMs: () => 0 }, {}),
     },
     transport: { setSnapshotRate: () => undefined },

@@ -134,6 +134,11 @@ export class AncestryTracker {
     return this.#options.acceptRestore !== undefined;
   }
 
+  /** The name of the last restore that this directory has accepted, if any. */
+  get restoreName(): string | undefined {
+    return this.#own.restoreName || undefined;
+  }
+
   /** When this server or a peer last accepted a restore, or 0. A peer may have passed on its old replicas. */
   get lastRestoreAtMs(): number {
     return Math.max(this.#own.restoredAtMs, this.peers.restoredAtMs);

@@ -316,6 +316,8 @@ export interface WitnessedLineages_MembersEntry {
 /** WitnessedMembers is what a store remembers of the data directories of the placement members. */
 export interface WitnessedMembers {
   byMemberId: { [key: number]: Lineage };
+  /** The name of the last restore that the store has accepted, if any. */
+  restoreName?: string | undefined;
 }
 
 export interface WitnessedMembers_ByMemberIdEntry {
@@ -2288,7 +2290,7 @@ export const WitnessedLineages_MembersEntry: MessageFns<WitnessedLineages_Member
 };
 
 function createBaseWitnessedMembers(): WitnessedMembers {
-  return { byMemberId: {} };
+  return { byMemberId: {}, restoreName: undefined };
 }
 
 export const WitnessedMembers: MessageFns<WitnessedMembers> = {
@@ -2296,6 +2298,9 @@ export const WitnessedMembers: MessageFns<WitnessedMembers> = {
     globalThis.Object.entries(message.byMemberId).forEach(([key, value]: [string, Lineage]) => {
       WitnessedMembers_ByMemberIdEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
     });
+    if (message.restoreName !== undefined) {
+      writer.uint32(18).string(message.restoreName);
+    }
     return writer;
   },
 
@@ -2321,6 +2326,14 @@ export const WitnessedMembers: MessageFns<WitnessedMembers> = {
             if (entry1.value !== undefined) {
               message.byMemberId[entry1.key] = entry1.value;
             }
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.restoreName = reader.string();
             continue;
           }
         }
@@ -2349,6 +2362,7 @@ export const WitnessedMembers: MessageFns<WitnessedMembers> = {
       },
       {},
     );
+    message.restoreName = object.restoreName ?? undefined;
     return message;
   },
 };
