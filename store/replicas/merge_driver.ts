@@ -6,7 +6,6 @@ import { chooseTransferTarget, type Group } from '../../src/consensus/host/host.
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
 import { mergeTargetMissingMs, mergeRollbackAfterMs } from '../limits.js';
-import { findMergeOutcome } from '../shard/merge_rules.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { Replicas } from './replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -90,9 +89,7 @@ export class MergeDriver {
     if (source.proposing) return;
     const { machine } = source;
     const { replicas, logger } = this.#options;
-    const target = replicas.merges.targetDescriptor(into.shardId);
-    const outcome = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
-    switch (outcome) {
+    switch (replicas.merges.findOutcome(machine.shardId, into)) {
       case 'aborted':
         logger.info(
           { shardId: machine.shardId, into: into.shardId },

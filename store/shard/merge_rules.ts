@@ -155,6 +155,13 @@ export function findMergeOutcome(
   return mayHaveForgotten ? 'forgotten' : 'aborted';
 }
 
+/** Describes a target just after a merge, with all of its own merges and none that the source passes on. */
+export function withOwnMerges(target: Shard, sourceId: number): Shard {
+  const next = nextVersion(target);
+  const merged = [...mergedShards(target), { shardId: sourceId, version: getEpoch(next).version }];
+  return { ...next, merge: { into: undefined, merged } };
+}
+
 export function mergedShards(shard: Shard): readonly MergedShard[] {
   return shard.merge?.merged ?? [];
 }

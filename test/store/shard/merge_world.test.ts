@@ -4,6 +4,7 @@ import { replicaKey } from '../../../src/storage/keys.js';
 import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { mergedShardsMax, mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
+import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
@@ -269,7 +270,8 @@ t.test('a target replica whose local source was destroyed is quarantined, and th
   await world.close();
 });
 
-t.test('a merge does not make its target forget the outcome for another waiting source', async (t) => {
+/** The shards 3, 1 and 2 in key order. The list of merges of shard 3 is full, and has later versions. */
+async function besideFullList() {
   const world = await StoreWorld.start(1);
   const merged = Array.from({ length: mergedShardsMax }, (_, at) => ({ shardId: 100 + at, version: 10 + at }));
   const [c, m] = [Buffer.from('c'), Buffer.from('m')];
@@ -278,15 +280,49 @@ t.test('a merge does not make its target forget the outcome for another waiting 
     world.shard(1, [1], { startKey: c, endKey: m }),
     world.shard(2, [1], { startKey: m }),
   );
-  const merge = (shardId: number): void => {
-    const value = { shardId, epoch: descriptor(world, 1, shardId)?.epoch, targetShardId: 1 };
+  const merge = (shardId: number, targetShardId = 1): void => {
+    const value = { shardId, epoch: descriptor(world, 1, shardId)?.epoch, targetShardId };
     world.placement.command(1, { $case: 'mergeShard', value });
   };
+  return { world, merge };
+}
+
+t.test('a merge does not make its target forget the outcome for another waiting source', async (t) => {
+  const { world, merge } = await besideFullList();
   for (const shardId of [3, 2]) merge(shardId);
   await world.clock.advance(3 * mergeRollbackAfterMs);
   t.equal(world.store(1).store.replicas.merges.sources().length, 0, 'no source still waits');
   merge(3);
   await world.clock.advance(1_000);
   t.strictSame([descriptor(world, 1, 1)?.startKey.length, isMerged(world, 1)], [0, true]);
+  await world.close();
+});
+
+for (const { sourceId, targetId } of [{ sourceId: 3, targetId: 1 }, { sourceId: 1, targetId: 3 }]) {
+  t.test(`a source of shard 1 rolls back if it is prepared after ${targetId} has absorbed ${sourceId}`, async (t) => {
+    const { world, merge } = await besideFullList();
+    const value = { epoch: descriptor(world, 1, 2)?.epoch, target: descriptor(world, 1, 1) };
+    merge(sourceId, targetId);
+    await world.clock.until(() => descriptor(world, 1, sourceId) === undefined, 'the other merge is complete');
+    const group = must(world.store(1).store.replicas.group(2), 'a group');
+    await world.clock.resolve(new Promise((done) => proposeAdmin(group, { $case: 'prepareMerge', value }, done)));
+    await world.clock.advance(mergeRollbackAfterMs);
+    t.equal(descriptor(world, 1, 2)?.epoch?.version, 3, 'it was prepared and rolled back');
+    t.strictSame(await world.write(1, [set('x', '1')], {}, { shardId: 2 }), applied);
+    await world.close();
+  });
+}
+
+t.test('the merges that a store remembers abort neither a committed merge nor a later one', async (t) => {
+  const { world, merge } = await besideFullList();
+  const into = { shardId: 1, epoch: descriptor(world, 1, 1)?.epoch, index: 0, term: 0 };
+  for (const shardId of [2, 3]) {
+    merge(shardId);
+    await world.clock.until(() => descriptor(world, 1, shardId) === undefined, 'the shard is merged');
+  }
+  const { merges } = world.store(1).store.replicas;
+  t.equal(merges.findOutcome(2, into), 'forgotten');
+  t.equal(merges.findOutcome(4, into), 'aborted');
+  t.equal(merges.findOutcome(4, { ...into, epoch: descriptor(world, 1, 1)?.epoch }), 'open');
   await world.close();
 });
