@@ -20,6 +20,8 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { open } from '../../src/embedded/index.js';
 import { eventually } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
+import { backupNames, readManifest, writeManifest } from '../../src/tools/backup/manifest.js';
+import { openLocation } from '../../src/tools/backup/open_target.js';
 import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { newPath, Program, skerry, startHolder, startProgram } from './support.js';
 
@@ -269,19 +271,26 @@ t.test('the command reads, exports, backs up and restores, with and without a ru
 
 t.test('a restore creates a missing database only after it has checked the backup', async (t) => {
   const [source, backup, restored] = [newPath(t), newPath(t), newPath(t)];
-  const assertFails = async (what: string): Promise<void> => {
+  const assertFails = async (what: string, ...flags: string[]): Promise<void> => {
     const directory = newPath(t);
-    const { code, stderr } = await runSkerry(['--database', directory, 'backup', 'restore', '--from', backup]);
+    const { code, stderr } = await runSkerry(['--database', directory, 'backup', 'restore', '--from', backup, ...flags]);
     t.strictSame([code === 0, existsSync(directory)], [false, false], `${what}: ${stderr}`);
   };
   await assertFails('no backup');
   await using kv = await open(source);
   await kv.set('key', 'value');
   await skerry('--database', source, 'backup', 'create', '--to', backup);
-  await skerry('--database', restored, 'backup', 'restore', '--from', backup);
+  const target = await openLocation(backup, {}, {});
+  for (const name of await backupNames(target)) {
+    const manifest = await readManifest(target, name);
+    const keyspaces = manifest.keyspaces.map((keyspace) => ({ ...keyspace, replicas: 3 }));
+    await writeManifest(target, name, { ...manifest, keyspaces });
+  }
+  await assertFails('a backup of three replicas');
+  await skerry('--database', restored, 'backup', 'restore', '--from', backup, '--replicas', '1');
   t.match(await skerry('--database', restored, 'kv', 'get', 'key'), /value/);
   for (const name of readdirSync(backup, { recursive: true, encoding: 'utf8' })) {
     if (!name.endsWith('.json') && statSync(join(backup, name)).isFile()) rmSync(join(backup, name));
   }
-  await assertFails('a backup without its chunks');
+  await assertFails('a backup without its chunks', '--replicas', '1');
 });

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { plural } from '../../../base/plural.js';
+import { SkerryError } from '../../../client/errors.js';
 import type { BackupCluster } from '../../backup/backup_cluster.js';
 import type { BackupTarget } from '../../backup/backup_target.js';
 import { readChunk, type SavedEntry } from '../../backup/chunk.js';
@@ -70,6 +71,17 @@ async function checkRestores(
   }
   if (taken.length > 0) message(`not restored, because they exist: ${names.map(({ name }) => name).join(', ')}`);
   return all.filter((restore) => !taken.includes(restore));
+}
+
+/** A new embedded database has one store, so placement would reject these keyspaces. */
+function checkSingleReplica(restores: readonly KeyspaceRestore[]): void {
+  for (const { plan, options } of restores) {
+    const replicas = options.replicas ?? plan.keyspace.replicas;
+    if (replicas <= 1) continue;
+    const problem = `keyspace ${options.name} cannot have ${replicas} replicas in an embedded database`;
+    const details = { reason: 'TOO_FEW_STORES' };
+    throw new SkerryError('FAILED_PRECONDITION', `${problem}: pass --replicas 1`, { details });
+  }
 }
 
 async function withProgress(
@@ -169,6 +181,7 @@ export function restoreCommand(): Command {
       const { createDatabase } = commonOptions(command);
       if (createDatabase !== undefined) {
         // An application would take the empty database of a failed restore for its data.
+        checkSingleReplica(all);
         await verify(all);
         await createDatabase();
       }
