@@ -84,7 +84,8 @@ export class GenerationCheck {
   checkRestore(storeId: number, records: WitnessedMembers | undefined, seemsRestored: boolean): void {
     const { memberId, ancestry } = this.#options;
     const witnessed = records?.byMemberId[memberId];
-    const isRestored = records?.restoreName === undefined ? seemsRestored : records.restoreName === ancestry.restoreName;
+    const isRestored =
+      records?.restoreName === undefined ? seemsRestored : records.restoreName === ancestry.restoreName;
     if (witnessed === undefined || isRestored) return;
     const evidence = `store ${storeId} has not accepted a restore of the same name, and has seen a later state`;
     ancestry.refuseDespiteRestore(witnessed, evidence);

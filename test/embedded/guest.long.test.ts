@@ -273,7 +273,15 @@ t.test('a restore creates a missing database only after it has checked the backu
   const [source, backup, restored] = [newPath(t), newPath(t), newPath(t)];
   const assertFails = async (what: string, ...flags: string[]): Promise<void> => {
     const directory = newPath(t);
-    const { code, stderr } = await runSkerry(['--database', directory, 'backup', 'restore', '--from', backup, ...flags]);
+    const { code, stderr } = await runSkerry([
+      '--database',
+      directory,
+      'backup',
+      'restore',
+      '--from',
+      backup,
+      ...flags,
+    ]);
     t.strictSame([code === 0, existsSync(directory)], [false, false], `${what}: ${stderr}`);
   };
   await assertFails('no backup');

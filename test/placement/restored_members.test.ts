@@ -5,7 +5,7 @@ import type { AdminClient, SkerryClient } from '../../src/client/index.js';
 import type { Machine, Storage } from '../../src/testing/machines/machine.js';
 import { lowestSessionId } from '../../placement/services/session_ids.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
-import { furtherTest } from '../support/rounds.js';
+import { furtherTest, variants } from '../support/rounds.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 
 /** Long enough for a log to advance, and for its witnesses to save that. */
@@ -131,7 +131,7 @@ for (const isStoreRestored of [false, true]) {
   });
 }
 
-for (const areStoresDown of [false, true]) {
+for (const areStoresDown of variants([true, false])) {
   const when = areStoresDown ? 'start after it' : 'are running';
   t.test(`a restored member is refused by stores that accepted an earlier restore and ${when}`, async (t) => {
     const { clock, cluster, member, refused, copy, restore, bootAll, bootRestoredMember } = await start(t, 1);

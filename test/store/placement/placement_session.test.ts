@@ -63,7 +63,8 @@ function sessionOf(
     ancestry: {
       present: () => ancestryOf([1, 0]),
       check: () => true,
-      reportPosition: () => 0, restoreName: undefined,
+      reportPosition: () => 0,
+      restoreName: undefined,
       members: new Witness(runtime, {}),
     },
     transport: { setSnapshotRate: () => undefined },

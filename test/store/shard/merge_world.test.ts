@@ -298,7 +298,10 @@ t.test('a merge does not make its target forget the outcome for another waiting 
   await world.close();
 });
 
-for (const { sourceId, targetId } of [{ sourceId: 3, targetId: 1 }, { sourceId: 1, targetId: 3 }]) {
+for (const { sourceId, targetId } of [
+  { sourceId: 3, targetId: 1 },
+  { sourceId: 1, targetId: 3 },
+]) {
   t.test(`a source of shard 1 rolls back if it is prepared after ${targetId} has absorbed ${sourceId}`, async (t) => {
     const { world, merge } = await besideFullList();
     const value = { epoch: descriptor(world, 1, 2)?.epoch, target: descriptor(world, 1, 1) };
