@@ -58,7 +58,7 @@ t.test('a user does what its roles grant, and a request that is only partly allo
   admin.close();
 });
 
-t.test('a range deletion beyond the grants reports what it did while its first shard was silent', async (t) => {
+t.test('a range deletion beyond the grants deletes nothing, even if its first shard is slow', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const { token } = await guarded.user('ada', [READ], [WRITE, 'g']);
@@ -72,8 +72,17 @@ t.test('a range deletion beyond the grants reports what it did while its first s
     if (op.shardId === firstId && op.kind === OpKind.write) runtime.after(800, () => execute(op, caller));
     else execute(op, caller);
   };
-  t.equal(await guarded.outcome(() => client.deleteRange({ start: 'a', end: 'h' })), 'UNDETERMINED');
-  t.strictSame(await world.resolve(root.batchGet(['a1', 'g1'])), [Buffer.from('x'), null]);
+  t.equal(await guarded.outcome(() => client.deleteRange({ start: 'a', end: 'h' })), 'PERMISSION_DENIED');
+  const read = async (): Promise<string[]> => (await world.resolve(root.batchGet(['a1', 'g1']))).map(String);
+  t.strictSame(await read(), ['x', 'x']);
+
+  const earlier = root.set('a1', 'y');
+  const late = await guarded.outcome(() => root.deleteRange({ start: 'a', end: 'h' }, { timeoutMs: 700 }));
+  t.equal(late, 'DEADLINE_EXCEEDED', 'the other shards stop waiting if the first part never starts');
+  await world.resolve(earlier);
+  t.strictSame(await read(), ['y', 'x']);
+  await world.resolve(root.deleteRange({ start: 'a', end: 'h' }));
+  t.strictSame(await read(), ['null', 'null']);
   for (const one of [client, root, admin]) one.close();
 });
 

@@ -1,7 +1,7 @@
 import { assert, must } from '../../base/assert.js';
 import { scanRowsDefault } from '../../base/limits.js';
 import { within } from '../../base/runtime.js';
-import { decodeKey, hasPrefix, inRange, type KeySpan, partitioningHash } from '../../model/encoded_key.js';
+import { decodeKey, endOfPrefix, hasPrefix, inRange, type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Mutation } from '../../net/wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
 import { forEachBounded } from './bounded.js';
@@ -33,24 +33,28 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
   const isScanned = needsScan(context, bounds);
   const matches = (key: Buffer): boolean => !isScanned || hasPrefix(decodeKey(partitioning, key), bounds.prefix);
   // Only the first shard sees the whole range, and rejects it if it exceeds the user's grants. The others
-  // wait for its outcome, but not for longer than a healthy shard needs.
+  // wait for its outcome. Those that would be rejected too wait no longer than a healthy shard needs.
   let settleFirst: (outcome: Promise<void>) => void = () => undefined;
   const first = new Promise<void>((resolve) => (settleFirst = resolve));
+  const failures: unknown[] = [];
+  first.catch((error: unknown) => void failures.push(error));
   let accepted: Promise<unknown> | null = null;
   let applied = 0;
   const deleteShard = async (direct: BatchContext, span: KeySpan): Promise<void> => {
     const isFirst = span.startKey.equals(range.startKey);
-    if (!isFirst) await (accepted ??= within(core.runtime, shardSilenceMs, first));
+    if (!isFirst) {
+      const needsFirst = !isScanned && fitsNarrowerGrant(range, span.startKey);
+      await (needsFirst ? first : (accepted ??= within(core.runtime, shardSilenceMs, first)));
+    }
     const conditions = span.endKey.equals(range.endKey) ? undefined : { rangeEnd: range.endKey };
     const deletion = isScanned ? deleteFound(direct, bounds, span) : deleteSpan(direct, span, conditions);
     if (isFirst) settleFirst(deletion);
     await (isFirst ? first : deletion);
     applied++;
   };
-  const failures: unknown[] = [];
-  const parts = divideIntoParts(context, range).map((part) => {
+  const parts = divideIntoParts(context, range).map((part, at) => {
     const contains = (key: Buffer): boolean => inRange(key, part.startKey, part.endKey) && matches(key);
-    return runInOrder(context, part, contains, async (direct, write) =>
+    const deletion = runInOrder(context, part, contains, async (direct, write) =>
       forEachBounded(await divideByShard(direct, part), deletedShardsMax, async (span) => {
         await deleteShard(direct, span).catch((error: unknown) => {
           // forEachBounded() reports only the first failure, but any of them may have been applied.
@@ -59,10 +63,22 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
         });
         write.release(span);
       }),
-    ).catch((error: unknown) => void failures.push(error));
+    );
+    return deletion.catch((error: unknown) => {
+      failures.push(error);
+      // The part may have failed before it reached the first shard.
+      if (at === 0) settleFirst(deletion);
+    });
   });
   await Promise.all(parts);
   if (failures.length > 0) throw failureAfter(applied, failures.find(mayHaveApplied) ?? failures[0]);
+}
+
+/** Whether the grant for some prefix would cover a range from a later key on, but not from its start. */
+function fitsNarrowerGrant({ startKey, endKey }: KeySpan, laterKey: Buffer): boolean {
+  const sharedBytes = laterKey.findIndex((byte, at) => byte !== startKey[at]);
+  const grantEnd = endOfPrefix(laterKey.subarray(0, sharedBytes + 1));
+  return grantEnd.length === 0 || (endKey.length > 0 && endKey.compare(grantEnd) <= 0);
 }
 
 /** Divides a range by the cached routes, because the parts must be queued before the caller's next write. */
