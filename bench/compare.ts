@@ -1,11 +1,15 @@
 import { must } from '../src/base/assert.js';
+import { traceCompilers } from './support/compiler_trace.js';
+import { warmupSecondsMax } from './support/limits.js';
+import { compactions, countCompactions } from './support/load/compactions.js';
 import { formatGoals, type Goal } from './support/load/goals.js';
+import { Isolation } from './support/load/isolation.js';
 import { type LoadCase, measureInRounds, rate, summarizeCases } from './support/load/rounds.js';
-import { buildGoPrograms, findPython, type Skerry, type System, Systems } from './support/load/systems.js';
+import { buildGoPrograms, findPython, isLeader, type Skerry, type System, Systems } from './support/load/systems.js';
 import { requireEtcd } from './support/peers/etcd_target.js';
 import { prepareCheckout } from './support/peers/revision_target.js';
-import { formatTable, showSpread } from './support/report.js';
-import { type OptionsOf, parseSelection, workload } from './support/workload.js';
+import { formatTable, type Report, showSpread } from './support/report.js';
+import { type OptionsOf, parseSelection, UsageError, workload } from './support/workload.js';
 
 const plainOperations = ['put', 'get'] as const;
 const conditionalOperations = ['checked', 'update', 'transaction'] as const;
@@ -43,12 +47,13 @@ const specs = {
   },
   uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
   quorum: { kind: 'text', about: 'also measure gets without leases', default: 'yes', among: ['yes', 'no'] },
+  compaction: { kind: 'text', about: 'fail unless RocksDB compacts during puts', default: 'no', among: ['yes', 'no'] },
   shards: { kind: 'integer', about: 'shards of Skerry and dragonboat', default: 64, min: 1, max: 1_024 },
   keys: { kind: 'integer', about: 'distinct keys', default: 10_000, min: 1, max: 100_000_000 },
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 81, max: 65_536 },
   rounds: { kind: 'integer', about: 'rounds', default: 5, min: 1, max: 1_000 },
-  seconds: { kind: 'number', about: 'measured seconds per case and round', default: 1, min: 0.1, max: 3_600 },
-  warmup: { kind: 'number', about: 'seconds of warm-up per case', default: 6, min: 0, max: 3_600 },
+  seconds: { kind: 'number', about: 'measured seconds per case and round', default: 5, min: 0.1, max: 3_600 },
+  warmup: { kind: 'number', about: 'most seconds of warm-up per case', default: warmupSecondsMax, min: 0, max: 3_600 },
 } as const;
 
 /** A system with one of its clients. */
@@ -63,8 +68,8 @@ interface Contender extends System {
 /**
  * `npm run bench -- compare` measures durable puts and linearizable gets of Skerry, etcd and dragonboat. Each
  * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
- * and JSON values, by its Go client, and by calls of its gateway from Go. All systems run at the same time
- * and take the load in alternating rounds. It needs Go, and etcd on the PATH.
+ * and JSON values, by its Go client, and by calls of its gateway from Go. The systems take the load in
+ * alternating rounds, while the others are stopped. It needs Go, and etcd on the PATH.
  *
  * The Go and Python clients and etcd also write numbers conditionally. In a checked write, each caller has
  * its own key and knows its revision. An update changes one random key, and a transaction two.
@@ -74,9 +79,9 @@ export const run = workload('compare', specs, async (options, report) => {
   const operations = parseSelection('operations', options.operations, operationNames);
   await using systems = new Systems();
   const contenders = await startContenders(systems, options, operations);
+  using isolation = new Isolation(contenders);
   const tables: string[] = [];
   const goals: Goal[] = [];
-  let { warmup } = options;
   for (const operation of operations) {
     // The highest load comes first, because it warms up the code fastest.
     for (const callers of [...options.callers].sort((a, b) => b - a)) {
@@ -86,8 +91,8 @@ export const run = workload('compare', specs, async (options, report) => {
         const load = { operation: loadNames[operation] + (contender.suffix ?? ''), callers, keys, valueBytes };
         return { ...contender, ...load, name: caseName(contender) };
       });
-      await measureInRounds(cases, { ...options, warmup }, report);
-      warmup = 0;
+      await measureInRounds(cases, { ...options, isolation }, report);
+      for (const load of cases) checkObservations(load, report);
       const peers = taking.filter(({ isPeer }) => isPeer);
       const ratios = [
         peers.map(({ name }) => `ratio to ${name}`),
@@ -104,11 +109,21 @@ export const run = workload('compare', specs, async (options, report) => {
         if (own !== undefined) goals.push({ of: caseName(own), to, atLeast: goal.atLeast });
       }
     }
-    ({ warmup } = options);
   }
   if (goals.length > 0) tables.push(formatGoals(report, goals));
   report.summarize(tables.join('\n\n'));
 });
+
+/** @throws UsageError if compactions were counted during puts, and none ran */
+function checkObservations({ name, operation }: LoadCase, report: Report): void {
+  if (report.values(name, isLeader).includes(0)) {
+    report.note(`WARNING: ${name}: another member became the leader, which adds a hop; repeat the run.`);
+  }
+  const count = report.values(name, compactions).reduce((a, b) => a + b);
+  if (Number.isNaN(count) || !operation.startsWith('put')) return;
+  if (count === 0) throw new UsageError(`${name}: no compaction ran in the rounds; raise --value or --seconds`);
+  report.add(`${name}, all rounds`, { [compactions]: count });
+}
 
 async function startContenders(
   systems: Systems,
@@ -123,6 +138,7 @@ async function startContenders(
   if (peers.includes('etcd')) await requireEtcd();
   if (peers.includes('dragonboat')) buildGoPrograms('load', 'dragonboat');
   else if (peers.length > 0 || clients.includes('go') || clients.includes('gateway')) buildGoPrograms('load');
+  traceCompilers();
 
   const fill = async ({ generators }: System, operation: string): Promise<void> => {
     if (!measuresGets && !measured.includes('put')) return;
@@ -159,7 +175,7 @@ async function startContenders(
     const gateway = clients.includes('gateway')
       ? { ...common, ...(await skerry.startGatewayClient()), name: `${label} gateway` }
       : null;
-    return [
+    const contenders = [
       ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
       ...(clients.includes('json') ? [{ ...common, name: `${label} JSON` }] : []),
       ...(await startLibraries(skerry, label, operations)),
@@ -168,6 +184,8 @@ async function startContenders(
         ? [{ ...gateway, name: `${label} idempotent gateway`, operations: ['put'], suffix: ' once' }]
         : []),
     ];
+    if (options.compaction === 'no') return contenders;
+    return contenders.map((one) => ({ ...one, observe: (load) => countCompactions(skerry.metricsAddresses, load) }));
   };
   const startPeer = async (name: (typeof peerNames)[number]): Promise<Contender[]> => {
     const peer = await (name === 'etcd' ? systems.startEtcd() : systems.startDragonboat(shards));

@@ -28,8 +28,23 @@ export const settleSeconds = 0.3;
  * another would have given up compiled code and memory, and would be slower in the first rounds.
  */
 export const warmupTurnSeconds = 2;
+/** The turn of a warm-up that observes V8, in seconds. A shorter one could fall between two compilations. */
+export const compilerTurnSeconds = 10;
+/**
+ * V8 counts as finished when all processes of a case optimize at most this many functions per second. The
+ * rate does not reach zero, because the code of timers and reports becomes hot only after many minutes.
+ */
+export const warmCompilationsPerSecondMax = 5;
+/** The default limit on the warm-up of one case of a comparison, in seconds. */
+export const warmupSecondsMax = 120;
+/** The unmeasured load after a stopped system resumes, in seconds. It covers an election. */
+export const resumeSeconds = 2;
+/** The interval at which the stores' metrics are read to count compactions, in milliseconds. */
+export const compactionPollMs = 2_000;
+/** etcd keeps every revision, so large values would soon fill its default quota of 2 GiB. */
+export const etcdQuotaBytes = 8 * 2 ** 30;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 600;
+export const pageLinesMax = 300;
 /** The interval at which the marking of a slow store is polled for, in milliseconds. */
 export const slowMarkPollMs = 250;
 /** How long compaction may take to catch up after a load. */

@@ -1,11 +1,14 @@
 import { must } from '../../../src/base/assert.js';
-import { settleSeconds } from '../limits.js';
+import { countCompilations } from '../compiler_trace.js';
+import { resumeSeconds, settleSeconds } from '../limits.js';
 import { cpuSeconds, machineCpuSeconds } from '../process_meters.js';
 import { type Figures, type Report, showFigure } from '../report.js';
 import type { LoadGenerator } from './generator.js';
+import { type Isolation, listPids } from './isolation.js';
 import { checkLoad } from './load_check.js';
 import type { LoadRequest } from './protocol.js';
-import { warmUp } from '../warmup.js';
+import type { System } from './systems.js';
+import { warmUp, warmUpUntilCompiled } from '../warmup.js';
 import type { WriteCounts } from '../write_check.js';
 
 /** One load on one system. */
@@ -18,6 +21,7 @@ export interface LoadCase extends Pick<
   /** The generators, among which the callers are divided equally. */
   readonly generators: readonly LoadGenerator[];
   readonly serverPids: readonly number[];
+  readonly observe?: System['observe'];
 }
 
 export interface Schedule {
@@ -26,12 +30,18 @@ export interface Schedule {
   readonly seconds: number;
   /** The time for which each case runs before the first round, so that its code is compiled. */
   readonly warmup: number;
+  /**
+   * Stops the idle systems of a comparison. The warm-up then ends when V8 has stopped compiling, and `warmup`
+   * is its limit. traceCompilers() must precede the start of the systems.
+   */
+  readonly isolation?: Isolation;
 }
 
 export const rate = 'calls/s';
 export const serverCpu = 'CPU us/call of the servers';
 const cpu = 'CPU us/call';
 const otherCores = 'cores used by other processes';
+const compilations = 'compilations/s';
 const failed = 'failed calls';
 
 /**
@@ -40,17 +50,41 @@ const failed = 'failed calls';
  * @throws Error if the first round of a case does not write what the case describes
  */
 export async function measureInRounds(cases: readonly LoadCase[], schedule: Schedule, report: Report): Promise<void> {
-  const failedInWarmup = new Map<LoadCase, number>();
-  await warmUp(cases, schedule.warmup, async (load, seconds) => {
-    failedInWarmup.set(load, (failedInWarmup.get(load) ?? 0) + (await measure(load, 0, seconds)).failed);
-  });
+  const { isolation, warmup } = schedule;
+  const unreportedFailures = new Map<LoadCase, number>();
+  const warmedSeconds = new Map<LoadCase, number>();
+  const runUnreported = async (load: LoadCase, seconds: number): Promise<Figures> => {
+    const result = await measure(load, 0, seconds);
+    unreportedFailures.set(load, (unreportedFailures.get(load) ?? 0) + result.failed);
+    return result.figures;
+  };
+  if (isolation === undefined) await warmUp(cases, warmup, runUnreported);
+  else {
+    const compiling = await warmUpUntilCompiled(cases, warmup, async (load, seconds) => {
+      isolation.switchTo(load);
+      const { [rate]: calls = NaN, [compilations]: compiled = NaN } = await runUnreported(load, seconds);
+      warmedSeconds.set(load, (warmedSeconds.get(load) ?? 0) + seconds);
+      console.log(`${load.name}, warm-up: ${rate} ${showFigure(calls)}, ${compilations} ${showFigure(compiled)}`);
+      return countCompilations(listPids(load)) === 0 ? null : compiled;
+    });
+    for (const { name } of compiling) report.note(`WARNING: ${name}: V8 was still compiling; raise --warmup.`);
+  }
   for (let round = 0; round < schedule.rounds; round++) {
     for (const load of round % 2 === 0 ? cases : [...cases].reverse()) {
-      const run = (): Promise<Measurement> => measure(load, settleSeconds, schedule.seconds);
+      if (isolation?.switchTo(load) === true) await runUnreported(load, resumeSeconds);
+      const run = async (): Promise<Measurement> => {
+        const running = measure(load, settleSeconds, schedule.seconds);
+        const [result, observed] = await Promise.all([running, load.observe?.(running)]);
+        return { ...result, figures: { ...result.figures, ...observed } };
+      };
       const { reader } = must(load.generators[0], 'a load generator');
       const { figures } = await (round === 0 ? checkLoad(load.name, reader, load, run) : run());
-      const earlier = round === 0 ? (failedInWarmup.get(load) ?? 0) : 0;
-      report.add(load.name, { ...figures, [failed]: (figures[failed] ?? 0) + earlier });
+      report.add(load.name, {
+        ...figures,
+        [failed]: (figures[failed] ?? 0) + (unreportedFailures.get(load) ?? 0),
+        'warm-up s': warmedSeconds.get(load) ?? warmup,
+      });
+      unreportedFailures.delete(load);
     }
   }
 }
@@ -63,7 +97,8 @@ async function measure(load: LoadCase, settle: number, seconds: number): Promise
   const { operation, keys, valueBytes, generators, clientPerCaller, pipeline } = load;
   const callers = Math.ceil(load.callers / generators.length);
   const request = { operation, keys, valueBytes, callers, clientPerCaller, pipeline, settleSeconds: settle, seconds };
-  const pids = [...load.serverPids, ...generators.map(({ pid }) => pid)];
+  const pids = listPids(load);
+  const compiledBefore = countCompilations(pids);
   const before = { own: sum(pids.map(cpuSeconds)), machine: machineCpuSeconds(), ms: performance.now() };
   const serversBefore = sum(load.serverPids.map(cpuSeconds));
   const results = await Promise.all(generators.map((generator) => generator.run(request)));
@@ -84,6 +119,8 @@ async function measure(load: LoadCase, settle: number, seconds: number): Promise
     [serverCpu]: ((sum(load.serverPids.map(cpuSeconds)) - serversBefore) * 1e6) / counts.succeeded,
     [otherCores]: (otherSeconds * 1000) / (performance.now() - before.ms),
     [failed]: counts.failed,
+    // The first compilation of a new thread empties the trace of its process, so the count can fall.
+    [compilations]: Math.abs(countCompilations(pids) - compiledBefore) / (settle + seconds),
   };
   return { ...counts, figures };
 }

@@ -10,7 +10,10 @@ import { connect } from '../../../src/client/index.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import { etcdQuotaBytes } from '../limits.js';
 import { startEtcdTarget } from '../peers/etcd_target.js';
+import { scrape } from '../prometheus_text.js';
+import type { Figures } from '../report.js';
 import { UsageError } from '../workload.js';
 import { LoadGenerator } from './generator.js';
 import type { DataReader } from './load_check.js';
@@ -20,9 +23,12 @@ import { getFromDragonboat, jsonReaderOf, readerOf } from './readers.js';
 export interface System {
   readonly generators: readonly LoadGenerator[];
   readonly serverPids: readonly number[];
+  /** Observes the servers during a round, and returns more figures when its load has ended. */
+  readonly observe?: (load: Promise<unknown>) => Promise<Figures>;
 }
 
 export interface Skerry extends System {
+  readonly metricsAddresses: readonly string[];
   /** Whether the client of this build has `kv.transaction()`. */
   readonly hasTransactions: boolean;
   /** Starts more Node.js client processes. */
@@ -36,6 +42,9 @@ export interface Skerry extends System {
   /** Starts an asyncio process that uses the Python client, or makes unary calls. */
   startPythonClient(python: string, kind: 'client' | 'unary', clientRoot?: string): Promise<System>;
 }
+
+/** The figure that is 1 while the member to which etcd's client is connected leads. */
+export const isLeader = 'connected to the leader';
 
 const goSources = join(packageRoot, 'bench', 'go');
 const goBinaries = join(packageRoot, '.build', 'bench');
@@ -146,6 +155,7 @@ export class Systems implements AsyncDisposable {
     const hasTransactions = first.generators.some(({ readyLine }) => readyLine.includes('transactions'));
     return {
       ...first,
+      metricsAddresses: cluster.stores.map(({ ready }) => ready.metrics ?? ''),
       hasTransactions,
       startClients,
       startGoClient,
@@ -177,7 +187,7 @@ export class Systems implements AsyncDisposable {
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
   async startEtcd(): Promise<System & { readonly name: string }> {
     console.log('starting etcd');
-    const etcd = await startEtcdTarget();
+    const etcd = await startEtcdTarget({ flags: ['--quota-backend-bytes', String(etcdQuotaBytes)] });
     this.#cleanups.push(() => etcd.stop());
     // The leader is the fastest route.
     const generator = await this.#own(
@@ -187,7 +197,11 @@ export class Systems implements AsyncDisposable {
         readerOf((key) => etcd.get(key)),
       ),
     );
-    return { name: etcd.name, generators: [generator], serverPids: etcd.members.map(({ pid }) => pid) };
+    const observe = async (load: Promise<unknown>): Promise<Figures> => {
+      await load;
+      return { [isLeader]: (await scrape(etcd.leaderAddress)).get('etcd_server_is_leader') ?? NaN };
+    };
+    return { name: etcd.name, observe, generators: [generator], serverPids: etcd.members.map(({ pid }) => pid) };
   }
 
   /** Starts three members of the server in bench/go/dragonboat, and its pipelining Go client. */

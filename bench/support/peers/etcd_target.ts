@@ -33,6 +33,8 @@ interface EtcdMember {
 }
 
 interface EtcdOptions {
+  /** Additional flags of each member. */
+  readonly flags?: readonly string[];
   /** A command that runs each member. */
   readonly launcher?: readonly string[];
   /** Returns the group id of the process of a member. */
@@ -185,6 +187,7 @@ class EtcdCluster implements EtcdTarget {
       ...['--listen-client-urls', client, '--advertise-client-urls', client],
       ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
       ...['--initial-cluster', cluster, '--initial-cluster-state', 'new', '--initial-cluster-token', 'skerry-bench'],
+      ...(this.#options.flags ?? []),
     ];
     const [command = '', ...args] = [...(this.#options.launcher ?? []), this.#binary, ...flags];
     // Linux shares CPU time among sessions, so each member gets its own, as Skerry's servers do.
