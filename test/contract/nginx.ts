@@ -4,6 +4,7 @@ import { existsSync, realpathSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { packageRoot } from '../../src/base/package_root.js';
 import { eventually } from '../cluster/support.js';
+import { blocks } from '../support/pages.js';
 import type { DriverTarget } from './drivers/target.js';
 
 const moduleOf = (program: string): string => join(program, '../../lib/nginx/modules/ngx_stream_module.so');
@@ -27,7 +28,7 @@ export interface ProxiedPort {
   readonly target: number;
 }
 
-/** Runs nginx as one process in the foreground. Returns a function that stops it. */
+/** Runs nginx as one process with the settings of the manual. Returns a function that stops it. */
 export async function startNginx(
   directory: string,
   ports: readonly ProxiedPort[],
@@ -63,7 +64,7 @@ export async function startNginx(
     `load_module ${moduleOf(program ?? '')}; daemon off; master_process off; pid ${pidFile};
      error_log ${directory}/nginx.log; events {}
      stream { ${servers('tcp')} }
-     http { access_log off; client_max_body_size 0; grpc_read_timeout 1h; grpc_send_timeout 1h; client_body_timeout 1h;
+     http { access_log off; ${blocks('docs/grpc.md', 'nginx').join('')}
        ${temporaryPaths.join(' ')} ${certificates ?? ''} ${servers('http2')} ${servers('goaway')} }`,
   );
   const child = spawn(program ?? 'nginx', ['-p', directory, '-c', configuration], {

@@ -1,20 +1,18 @@
 import { spawnSync } from 'node:child_process';
-import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { Readable } from 'node:stream';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
 import { placementConfigSchema } from '../../placement/placement_config.js';
 import { configKeys, fileValues, resolveConfig } from '../../src/base/config/config_schema.js';
+import { ImportReport } from '../../src/tools/cli/import/import_report.js';
+import { readEntries } from '../../src/tools/cli/import/read_entries.js';
 import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { storeConfigSchema } from '../../store/store_config.js';
-import { blocks } from '../support/pages.js';
+import { blocks, manualPages, readBlocks } from '../support/pages.js';
 import { testDirectory } from '../support/test_directory.js';
 
-/* Checks every TypeScript, JavaScript and YAML example of the manual, including those that no test runs. */
-
-const pages = ['README.md', ...readdirSync('docs').map((name) => `docs/${name}`)].filter((page) =>
-  page.endsWith('.md'),
-);
+/* Checks every TypeScript, JavaScript, YAML and JSON example of the manual, even if no test runs it. */
 
 /** The names that fragments assume, and the packages that this repository does not install. */
 const assumed = `
@@ -36,7 +34,7 @@ const denoKv = "declare const kv: Awaited<ReturnType<typeof import('skerry/adapt
 
 function checkTypes(t: Test, language: 'ts' | 'js', strictness: string): void {
   const files: Record<string, string> = { 'assumed.d.ts': assumed };
-  for (const page of pages) {
+  for (const page of manualPages) {
     for (const [i, code] of blocks(page, language).entries()) {
       const usesDenoKv = page === 'docs/deno_kv.md' && !code.startsWith('import ');
       files[`${basename(page, '.md')}_${i + 1}.m${language}`] = usesDenoKv ? code + denoKv : code;
@@ -67,9 +65,24 @@ t.test('the TypeScript examples compile', async (t) => checkTypes(t, 'ts', '--st
 t.test('the JavaScript examples compile', async (t) => checkTypes(t, 'js', '--checkJs --strict false'));
 
 t.test('each YAML example is a valid policy or configuration', async (t) => {
-  const examples = pages.flatMap((page) => blocks(page, 'yaml').map((text) => ({ page, text })));
+  const examples = manualPages.flatMap((page) => blocks(page, 'yaml').map((text) => ({ page, text })));
   t.ok(examples.length > 5, 'the pattern finds the examples');
   for (const { page, text } of examples) {
     t.doesNotThrow(() => (/^voters:/m.test(text) ? parsePolicy(text) : parseConfiguration(text, page)), page);
   }
+});
+
+t.test('each line of the JSON examples is a record that can be imported', async (t) => {
+  const text = manualPages.flatMap((page) => blocks(page, 'json')).join('');
+  const entries = readEntries(Readable.from([Buffer.from(text)]), {}, new ImportReport());
+  t.equal((await Readable.from(entries).toArray()).length, text.trim().split('\n').length);
+});
+
+t.test('no example is in a language that nothing checks', async (t) => {
+  const checked = ['ts', 'js', 'yaml', 'json', 'sh', 'console'];
+  const others = manualPages.flatMap((page) =>
+    readBlocks(page).flatMap(({ language }) => (checked.includes(language) ? [] : [`${page}: ${language}`])),
+  );
+  // test/packages/first_steps.ts, test/contract/nginx.ts and test/frontends/redis/redis_shake.ts read these.
+  t.strictSame([...new Set(others)], ['README.md: text', 'docs/grpc.md: nginx', 'docs/redis.md: toml']);
 });

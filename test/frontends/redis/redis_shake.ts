@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { eventually } from '../../cluster/support.js';
+import { blocks } from '../../support/pages.js';
 import { isError, RespClient } from './differential/resp_client.js';
 import { startSingleStore } from './differential/single_store.js';
 import { fillSource, readCopy } from './source_data.js';
@@ -33,8 +34,15 @@ const [redis, skerry] = [await startValkey(serverProgram), await startSingleStor
 const [source, target] = [new RespClient(redis.port), new RespClient(skerry.port)];
 await fillSource(source);
 const directory = mkdtempSync(join(tmpdir(), 'skerry-shake-'));
-const section = (name: string, port: number): string => `[${name}]\naddress = "127.0.0.1:${port}"\n`;
-const settings = section('sync_reader', redis.port) + section('redis_writer', skerry.port);
+const settings = blocks('docs/redis.md', 'toml')
+  .join('')
+  .replace('"127.0.0.1:6379"', `"127.0.0.1:${skerry.port}"`)
+  .replace('"old-server:6379"', `"127.0.0.1:${redis.port}"`);
+assert.deepEqual(
+  settings.match(/(?<=^address = ").*(?=")/gm),
+  [redis, skerry].map(({ port }) => `127.0.0.1:${port}`),
+  'the example of the manual has other addresses',
+);
 writeFileSync(join(directory, 'shake.toml'), settings);
 const shake = spawn(shakeProgram, ['shake.toml'], { cwd: directory, stdio: ['ignore', 'inherit', 'inherit'] });
 const exited = once(shake, 'exit');
