@@ -18,32 +18,19 @@ import { computeSpread } from './support/report.js';
  * none` only fills in the template. A section without results stays as it is.
  */
 const workloads: Readonly<Record<string, string>> = {
-  puts: 'compare --operations put --callers 256 --rounds 7 --warmup 8',
-  putLoads: 'compare --operations put --callers 1,1024 --rounds 5 --warmup 6',
-  gets: 'compare --operations get --callers 256 --rounds 7 --warmup 6',
-  conditional:
-    'compare --operations checked,update,transaction --callers 64 --peers etcd --clients go,python --against 742047d5',
-  python: 'python',
-  redis: 'redis-routing --commands get,mget --outstanding 256',
-  application: 'application --length short --warmup 4',
-  random: 'growth --order random --stores 1 --value 16384 --seconds 5 --phases compacted,evicted,moves',
-  smallValues: 'growth --order random --stores 1 --value 1024 --seconds 5 --phases compacted,evicted',
-  ascending: 'growth --order ascending --stores 1 --value 16384 --seconds 5',
-  slowDisk: 'slow-disk --against 317fdd80 --rounds 5',
-  active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
-  idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
-  snapshot: 'snapshot --mib 256 --rounds 2',
+  puts: 'compare --operations put --callers 256 --clients json,go,gateway',
+  gets: 'compare --operations get --callers 256 --clients json,go,gateway --uncached no',
+  compaction:
+    'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
+    '--keys 200000 --value 4096 --seconds 10 --compaction yes',
+  redis: 'redis --clients 50 --rounds 3',
+  overload: 'overload --loads get,put,transaction --warmup 7 --peak 3 --seconds 8',
+  slowStore: 'slow-store',
   failover: 'failover --shards 10000 --runs 1',
-  slowStore: 'slow-store --runs 3',
-  localReads: 'local-reads',
-  mirror: 'mirror',
-  lease: 'lease --runs 3',
-  transaction: 'transaction --runs 3',
-  watch: 'watch --runs 2 --seconds 5',
-  atomic: 'atomic --runs 3',
-  singleAtomic: 'atomic --clients 1 --runs 3',
+  idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
+  memory: 'memory',
+  placement: 'placement_scale --seconds 30',
   embedded: 'embedded',
-  backup: 'backup --runs 2',
 };
 
 const specs = {
@@ -58,7 +45,6 @@ const chart = join(packageRoot, 'docs', 'images', 'comparison.svg');
 /** The labels of the chart's bars, by the name of the system in `compare`. */
 const chartLabels = {
   'Skerry JSON': 'Skerry, connect()',
-  'Skerry bytes': 'Skerry, byte-level',
   'Skerry Go': 'Skerry, Go client',
   'Skerry quorum Go': 'Skerry, Go, no leases',
   'Skerry gateway': 'Skerry, gateway',

@@ -44,7 +44,7 @@ export const compactionPollMs = 2_000;
 /** etcd keeps every revision, so large values would soon fill its default quota of 2 GiB. */
 export const etcdQuotaBytes = 8 * 2 ** 30;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 300;
+export const pageLinesMax = 330;
 /** The interval at which the marking of a slow store is polled for, in milliseconds. */
 export const slowMarkPollMs = 250;
 /** How long compaction may take to catch up after a load. */

@@ -29,7 +29,7 @@ const placeholder = /\{\{([^}]+)\}\}/g;
  * semicolons, and `*` in a group name matches any text:
  *
  *     {{conditions}}                                 where and when the results were measured
- *     {{etcd}}                                       etcd with its version
+ *     {{etcd}}, {{Valkey}}                           that system with its version
  *     {{command; RUN}}                               the command line of a run
  *     {{RUN; GROUP; FIGURE}}                         median and range
  *     {{median; RUN; GROUP; FIGURE}}                 median
@@ -79,11 +79,12 @@ function splitSections(text: string): string[] {
 
 function listRuns(template: string): string[] {
   const names = Array.from(template.matchAll(placeholder), ([, text = '']) => runName(splitFields(text)));
-  return [...new Set(names)].filter((name) => name !== 'conditions' && name !== 'etcd');
+  return [...new Set(names)].filter((name) => !['conditions', 'etcd', 'Valkey'].includes(name));
 }
 
 function splitFields(text: string): string[] {
-  return text.split(';').map((field) => field.trim());
+  // The formatter may break a line within a placeholder.
+  return text.split(';').map((field) => field.trim().replace(/\s+/g, ' '));
 }
 
 function runName([first = '', second = '']: readonly string[]): string {
@@ -96,9 +97,10 @@ function fillPlaceholder(fields: readonly string[], results: ReadonlyMap<string,
   switch (fields[0]) {
     case 'conditions':
       return describeConditions([...results.values()]);
-    case 'etcd': {
+    case 'etcd':
+    case 'Valkey': {
       const groups = [...results.values()].flatMap((one) => Object.keys(one.groups));
-      return /etcd [^\s,]+/.exec(groups.join('\n'))?.[0] ?? 'etcd';
+      return new RegExp(`${fields[0]} [^\\s,]+`).exec(groups.join('\n'))?.[0] ?? fields[0];
     }
     case 'command':
       return run?.command ?? notRun;

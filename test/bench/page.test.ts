@@ -31,6 +31,7 @@ t.test('fills in figures, ratios and run metadata', async (t) => {
       `${measuredBuild} was measured on 2026-01-02, on a machine. etcd 3 200`,
     ],
     ['`{{command; put}}`', '`npm run bench -- put`'],
+    ['{{median; put; skerry,\n1; rate}}', '200'],
     ['{{put; skerry, 1; rate}}', '200 (100 to 300)'],
     ['{{ratio; put; skerry, 1; etcd*, 1; rate}}', '2.5 (2 to 3)'],
   ] as const) {
