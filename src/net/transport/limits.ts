@@ -140,10 +140,10 @@ export const unauthenticatedKeepalive: KeepaliveSettings = {
 export const storeKeepalive: KeepaliveSettings = { ...clientKeepalive, silentIntervalsMax: 3 };
 
 /**
- * The memory for incomplete frames or messages across all connections, unless the server has its own account.
- * It holds at least two of the largest.
+ * The memory for incomplete frames across all connections, and again for incomplete gRPC messages unless the
+ * server has its own account. It holds at least two of the largest.
  */
-export const unfinishedBytesDefault: number = 4 * frameBytesMax;
+export const unfinishedBytesMax: number = 4 * frameBytesMax;
 /** The connections to the metrics port, which only a few scrapers use. */
 export const metricsConnectionsMax = 256;
 /** The timeout for a TLS handshake, the request headers or a complete request on an HTTP port. */
@@ -201,4 +201,4 @@ assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
 assert(2 * hostKeepalive.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
-assert(grpcRequestBytesMax * 2 <= unfinishedBytesDefault, 'the largest request fits beside a second one');
+assert(grpcRequestBytesMax * 2 <= unfinishedBytesMax, 'the largest request fits beside a second one');

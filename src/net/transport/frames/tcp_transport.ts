@@ -2,7 +2,7 @@ import { TLSSocket } from 'node:tls';
 import { MemoryAccount } from '../../../base/memory_account.js';
 import type { Identity } from '../../../model/identity.js';
 import type { TlsDialler } from '../../tls/tls_dialler.js';
-import { clientKeepalive, unauthenticatedKeepalive, unfinishedBytesDefault } from '../limits.js';
+import { clientKeepalive, unauthenticatedKeepalive, unfinishedBytesMax } from '../limits.js';
 import { dial } from '../port/host_port.js';
 import type { FramesAcceptor } from '../port/port_listener.js';
 import { StreamTransport, type StreamTransportOptions } from '../stream_transport.js';
@@ -26,12 +26,10 @@ export class TcpTransport extends StreamTransport {
 
   /**
    * Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients.
-   * `incoming` counts their incomplete frames.
+   * `memory` also counts their incomplete frames.
    */
-  acceptor(
-    acceptClient?: (stream: TcpStream, identity: Identity) => void,
-    incoming = new MemoryAccount({ bytesMax: unfinishedBytesDefault }),
-  ): FramesAcceptor {
+  acceptor(acceptClient?: (stream: TcpStream, identity: Identity) => void, memory?: MemoryAccount): FramesAcceptor {
+    const incoming = new MemoryAccount({ bytesMax: unfinishedBytesMax }, memory);
     return (socket, preamble, identity) => {
       const kind = parseStreamKind(preamble);
       // The stream itself rejects an unknown preamble and replies with its own version. Clients are treated

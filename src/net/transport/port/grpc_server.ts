@@ -24,7 +24,7 @@ import {
   serverCloseGraceMs,
   serverKeepaliveTimeMs,
   serverKeepaliveTimeoutMs,
-  unfinishedBytesDefault,
+  unfinishedBytesMax,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
 import { type DirectMethod, serveDirectly } from './direct_calls.js';
@@ -159,7 +159,7 @@ function listDirectMethods(services: readonly GrpcService[]): Map<string, Direct
 
 function createPortMemory(): PortMemory {
   return {
-    incoming: new MemoryAccount({ bytesMax: unfinishedBytesDefault }),
+    incoming: new MemoryAccount({ bytesMax: unfinishedBytesMax }),
     requests: new MemoryAccount({ bytesMax: openRequestsBytesDefault }),
     responses: new MemoryAccount({ bytesMax: openRequestsBytesDefault }),
   };
