@@ -33,7 +33,7 @@ const exclusiveFiles = [
 ];
 
 /** The maximum number of files in one process. More would save little, and leave a core idle at the end. */
-const groupFilesMax = 32;
+const groupFilesMax = 150;
 /** These quick files get a process of their own, as all long files do. */
 const isolatedFiles = [
   // It checks which modules its process has loaded.

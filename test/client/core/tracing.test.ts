@@ -58,6 +58,8 @@ t.test('each call publishes exactly one operation', async (t) => {
 
 t.test('tracing keeps the order of writes and the context of each caller', async (t) => {
   const callers = new AsyncLocalStorage<number>();
+  // Its hooks would slow down every promise of the later files in this process.
+  t.teardown(() => callers.disable());
   const seen: (number | undefined)[] = [];
   listen(t, 'start', () => void seen.push(callers.getStore()));
   const numbers = Array.from({ length: 200 }, (_, i) => i);
