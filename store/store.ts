@@ -202,10 +202,6 @@ export class Store {
     });
   }
 
-  get acceptsRestore(): boolean {
-    return this.#parts.ancestry.acceptsRestore;
-  }
-
   get clusterVersion(): ClusterVersion {
     return this.#parts.clusterVersion.current;
   }

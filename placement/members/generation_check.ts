@@ -24,7 +24,7 @@ export interface GenerationCheckOptions {
   readonly runtime: Runtime;
   readonly paced: PacedWork;
   readonly memberId: number;
-  readonly ancestry: Pick<AncestryTracker, 'check' | 'acceptsRestore' | 'restoreName' | 'refuseDespiteRestore'>;
+  readonly ancestry: Pick<AncestryTracker, 'check' | 'ownRestore' | 'restoreName' | 'isCopyDespiteRestore' | 'refuse'>;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
@@ -52,6 +52,8 @@ export class GenerationCheck {
   readonly #timer: TimerHandle;
   /** When each store last responded without a later generation, on the monotonic clock. */
   readonly #confirmedAtMs = new Map<number, number>();
+  /** The stores in the state that have failed checkRestore(). */
+  readonly #intactStores = new Set<number>();
   /** The position at which the next check continues, if there are too many stores for one. */
   #cursor = 0;
   /** True from a first check that left the member in doubt until most stores have confirmed. */
@@ -71,29 +73,33 @@ export class GenerationCheck {
     return (this.#isStarting || this.#options.view() !== null) && !this.#doMostConfirm();
   }
 
-  /** True while this member runs on an accepted copy that most stores have not confirmed yet. */
-  get isRestoreUnconfirmed(): boolean {
-    return this.#isStarting && this.#options.ancestry.acceptsRestore;
-  }
-
   /**
-   * Refuses this member's accepted copy if a store that was not restored with it has seen a later state. The
-   * copy would overwrite the store's newer keyspaces and users, which a recovery of placement keeps.
-   * `seemsRestored` decides for a store that names no restore, because older stores never do.
+   * Returns false if this member runs on an accepted copy, and a store that has seen a later state has not
+   * accepted the same restore. The member must not serve that store, because it would overwrite the store's
+   * newer keyspaces and users. Both names are durable, so no flag or order of starts changes the result.
+   *
+   * The member exits once half of the stores have failed, because most can then never confirm it. One store
+   * is not enough, or a machine that missed the restore could stop placement at any later time.
    */
-  checkRestore(storeId: number, records: WitnessedMembers | undefined, seemsRestored: boolean): void {
-    const { memberId, ancestry } = this.#options;
+  checkRestore(storeId: number, records: WitnessedMembers | undefined): boolean {
+    const { memberId, ancestry, state } = this.#options;
     const witnessed = records?.byMemberId[memberId];
-    const isRestored =
-      records?.restoreName === undefined ? seemsRestored : records.restoreName === ancestry.restoreName;
-    if (witnessed === undefined || isRestored) return;
-    const evidence = `store ${storeId} has not accepted a restore of the same name, and has seen a later state`;
-    ancestry.refuseDespiteRestore(witnessed, evidence);
+    this.#intactStores.delete(storeId);
+    if (witnessed === undefined || witnessed.restoredAtMs >= ancestry.ownRestore.restoredAtMs) return true;
+    if (records?.restoreName === ancestry.restoreName || !ancestry.isCopyDespiteRestore(witnessed)) return true;
+    const record = state().stores.get(storeId);
+    // A removed store gets no session anyway, and must learn of its removal.
+    if (record?.state === 'tombstone') return true;
+    if (record !== undefined) this.#intactStores.add(storeId);
+    const stores = state().stores.withoutTombstones();
+    if (2 * stores.filter((store) => this.#intactStores.has(store.storeId)).length >= stores.length)
+      ancestry.refuse(`store ${storeId} has not accepted a restore of the same name, and has seen a later state`);
+    return false;
   }
 
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
-    if ((await Promise.all(this.#askStores(this.#options.ancestry.acceptsRestore))).includes(true)) return false;
+    if ((await Promise.all(this.#askStores())).includes(true)) return false;
     this.#isStarting = !this.#doMostConfirm();
     return true;
   }
@@ -128,7 +134,7 @@ export class GenerationCheck {
     const { superseded, fatal } = this.#options;
     try {
       // One store's report is proof, so it does not wait for the stores that cannot be reached.
-      await Promise.all(this.#askStores(this.isRestoreUnconfirmed).map(async (reply) => (await reply) && superseded()));
+      await Promise.all(this.#askStores().map(async (reply) => (await reply) && superseded()));
       this.#isStarting &&= !this.#doMostConfirm();
     } catch (error) {
       fatal(toError(error));
@@ -154,11 +160,8 @@ export class GenerationCheck {
     return stores.length === 0 || 2 * confirming.length > stores.length;
   }
 
-  /**
-   * Asks the stores that do not report, in rotation. A result is true if its store has a later generation.
-   * `isRestore` says that this member is starting from an accepted copy.
-   */
-  #askStores(isRestore: boolean): Promise<boolean>[] {
+  /** Asks the stores that do not report, in rotation. A result is true for a later generation. */
+  #askStores(): Promise<boolean>[] {
     const { runtime, paced, dialStore, state, memberId, ancestry } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
     const from = this.#cursor < silent.length ? this.#cursor : 0;
@@ -172,7 +175,7 @@ export class GenerationCheck {
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
       const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
-      if (isRestore) this.checkRestore(storeId, reply.store.witnessedMembers, reply.acceptsRestore === true);
+      if (!this.checkRestore(storeId, reply.store.witnessedMembers)) return false;
       if (ancestry.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
       return false;
     });

@@ -13,10 +13,10 @@ import type { ClusterState } from '../state/cluster_state.js';
 
 interface Member {
   readonly state: Pick<ClusterState, 'stores' | 'shards'>;
-  readonly generationCheck?: Pick<GenerationCheck, 'isRestoreUnconfirmed' | 'checkRestore'>;
+  readonly generationCheck?: Pick<GenerationCheck, 'checkRestore'>;
   readonly options: {
     readonly memberId: number;
-    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present'>;
+    readonly ancestry: Pick<AncestryTracker, 'stores' | 'check' | 'present' | 'restoreName'>;
   };
 }
 
@@ -106,15 +106,18 @@ function admitStore(
 /** The store keeps serving and tries another member. This one exits if its directory is the copy. */
 function checkOwnDirectory(
   { options, generationCheck }: Member,
-  { storeId, lineage, witnessedMembers }: Caller,
+  { storeId, witnessedMembers }: Caller,
 ): Refusal | null {
   const { memberId, ancestry } = options;
   const witnessed = witnessedMembers?.byMemberId[memberId];
   // A request must not stop this member unless its sender has really seen the log.
   if (witnessed?.logId !== ancestry.present().logId) return null;
-  // The member may have started before this store, whose newer keyspaces and users it would overwrite.
-  if (generationCheck?.isRestoreUnconfirmed === true)
-    generationCheck.checkRestore(storeId, witnessedMembers, lineage?.restoredAtMs !== 0);
+  if (generationCheck?.checkRestore(storeId, witnessedMembers) === false) {
+    const message =
+      `placement member ${memberId} was restored to an older state than store ${storeId} has seen: run skerry recover ` +
+      `placement, or give up that state and start the store with --accept-restore ${ancestry.restoreName ?? 'NAME'}`;
+    return { error: { ...placementUnavailable(''), message } };
+  }
   if (ancestry.check(witnessed, `store ${storeId}`)) return null;
   const message = `placement member ${memberId} has run with another copy of its data directory`;
   return { error: { ...placementUnavailable(''), message } };

@@ -87,7 +87,6 @@ async function describe(
     memberList: store.addresses.memberList,
     connected: store.session.connected,
     catalog: catalog ?? undefined,
-    acceptsRestore: store.acceptsRestore,
   };
 }
 

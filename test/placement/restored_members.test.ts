@@ -33,9 +33,9 @@ async function start(t: Test, placements: number) {
     await clock.resolve(client.set('key', value));
     return String(await clock.resolve(client.get('key')));
   };
-  const bootRestoredMember = async (): Promise<void> => {
+  const bootRestoredMember = async ({ hasFlag } = { hasFlag: true }): Promise<void> => {
     const machine = whole.member(0);
-    machine.acceptRestore = 'monday';
+    machine.acceptRestore = hasFlag ? 'monday' : undefined;
     machine.boot();
     await clock.resolve(machine.booted());
     // A real member makes this check before it serves.
@@ -150,9 +150,13 @@ for (const areStoresDown of variants([true, false])) {
   });
 }
 
-for (const isStoreRestored of [false, true]) {
+const restarts = variants([false, true]).flatMap((hasFlag) =>
+  [false, true].map((isStoreRestored) => ({ hasFlag, isStoreRestored })),
+);
+for (const { hasFlag, isStoreRestored } of restarts) {
   const outcome = isStoreRestored ? 'runs with restored stores' : 'is refused by intact stores';
-  t.test(`a restored member that restarts before it has met a store ${outcome}`, async (t) => {
+  const flag = hasFlag ? 'with its flag' : 'without its flag';
+  t.test(`a restored member that restarts ${flag} before it has met a store ${outcome}`, async (t) => {
     const { clock, cluster, member, refused, copy, restore, bootRestoredMember } = await start(t, 1);
     const old = copy(cluster.placements);
     await clock.advance(witnessedMs);
@@ -160,7 +164,7 @@ for (const isStoreRestored of [false, true]) {
     restore(old);
     await bootRestoredMember();
     member(0).kill();
-    await bootRestoredMember();
+    await bootRestoredMember({ hasFlag });
     for (const store of cluster.stores) {
       if (isStoreRestored) store.acceptRestore = 'monday';
       store.boot();
@@ -169,6 +173,28 @@ for (const isStoreRestored of [false, true]) {
     t.equal(refused.size, isStoreRestored ? 0 : 1);
   });
 }
+
+furtherTest(t, 'a store that missed a restore gets no session until it accepts it, and stops no member', async (t) => {
+  const { clock, cluster, store, refused, copy, restore, bootRestoredMember } = await start(t, 1);
+  const countSessions = (): number => cluster.stores.filter((one) => one.store?.session.connected === true).length;
+  const accept = (at: number): void => {
+    store(at).kill();
+    store(at).acceptRestore = 'monday';
+    store(at).boot();
+  };
+  const old = copy(cluster.placements);
+  await clock.advance(witnessedMs);
+  store(2).kill();
+  restore(old);
+  for (const at of [0, 1]) accept(at);
+  await bootRestoredMember();
+  store(2).boot();
+  await clock.advance(witnessedMs);
+  t.strictSame([countSessions(), refused.size, store(2).state], [2, 0, 'running']);
+  accept(2);
+  await clock.advance(witnessedMs);
+  t.strictSame([countSessions(), refused.size], [3, 0]);
+});
 
 t.test('a client that outlives a restore which no server notices shares its session with no other', async (t) => {
   const { cluster, connect, refused, copy, restore, bootAll, writeAndRead } = await start(t, 1);
@@ -208,7 +234,10 @@ furtherTest(t, 'after an accepted restore, no kind of id is issued again, and on
   const old = copy(cluster.placements);
   const before = await issueIds('before');
   restore(old);
-  member(0).acceptRestore = 'monday';
+  for (const machine of cluster.machines) {
+    machine.kill();
+    machine.acceptRestore = 'monday';
+  }
   await bootAll();
   const after = await issueIds('after');
   t.strictSame(

@@ -188,7 +188,7 @@ export class AncestryTracker {
     const { runtime, logger } = this.#options;
     const verdict = judgeAncestry(this.present(peerId), witnessed);
     if (verdict === 'copy') {
-      this.#refuse(`${witness} has seen this server in a state that the directory lacks`);
+      this.refuse(`${witness} has seen this server in a state that the directory lacks`);
     } else if (verdict === 'displaced' && runtime.nowMs() - this.#displacedLoggedAtMs >= repeatedLogMs) {
       this.#displacedLoggedAtMs = runtime.nowMs();
       logger.error(
@@ -210,13 +210,12 @@ export class AncestryTracker {
     this.#rival = rival;
     if (previous === null) return;
     const isAlive = currentRunId(rival) === currentRunId(previous) && rival.sequence > previous.sequence;
-    if (isAlive) this.refuseDespiteRestore(rival, 'the original is still running');
+    if (isAlive && this.isCopyDespiteRestore(rival)) this.refuse('the original is still running');
   }
 
-  /** Fails if a record shows that this directory is a copy, even if an administrator has accepted it. */
-  refuseDespiteRestore(witnessed: Ancestry, evidence: string): void {
-    const presented = { ...this.present(), restoredAtMs: witnessed.restoredAtMs };
-    if (!this.isRefused && judgeAncestry(presented, witnessed) === 'copy') this.#refuse(evidence);
+  /** Whether a record shows that this directory is a copy, even if an administrator has accepted it. */
+  isCopyDespiteRestore(witnessed: Ancestry): boolean {
+    return judgeAncestry({ ...this.present(), restoredAtMs: witnessed.restoredAtMs }, witnessed) === 'copy';
   }
 
   /** Ends the start of a server that has been refused. @throws the result of `copyError` */
@@ -252,7 +251,9 @@ export class AncestryTracker {
     }
   }
 
-  #refuse(evidence: string): void {
+  /** Records that this directory is a copy, and makes the server fail. */
+  refuse(evidence: string): void {
+    if (this.isRefused) return;
     const { logger, copyError, fatal } = this.#options;
     markReached('copy-refused');
     const content = encodeGenerated(OwnAncestry, { ...this.#own, refusal: evidence });
