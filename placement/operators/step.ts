@@ -349,7 +349,8 @@ function mergeShards(
   if (successor === undefined) return wait(`shard ${targetShardId} has no leader`);
   const combined = view.findLeader(shard.shardId)?.leaderStoreId === targetLeaderStoreId;
   if (!combined) return checkStoresPresent([successor.storeId], view) ?? transferTo(shard, successor);
-  return send({ $case: 'mergeShard', value: { shardId: shard.shardId, epoch: shard.epoch, targetShardId } });
+  const value = { shardId: shard.shardId, epoch: shard.epoch, targetShardId, targetEpoch: target.epoch };
+  return send({ $case: 'mergeShard', value });
 }
 
 /** Returns why two shards cannot be merged in their current state, or null if they can. */
