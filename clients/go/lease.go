@@ -92,9 +92,16 @@ func (l *Lease) checkExpiry() {
 }
 
 func (l *Lease) checkExpiryLocked() {
-	if !l.safeUntil.IsZero() && hasPassed(l.safeUntil) {
-		l.end(&Error{Code: ErrLeaseLost, Message: "no store renewed the lease in time"})
+	if l.safeUntil.IsZero() || !hasPassed(l.safeUntil) {
+		return
 	}
+	message := "no store renewed the lease in time"
+	for key, r := range l.rewrites {
+		if l.entries[key].isOutdated && len(r.unconfirmed) > 0 {
+			message = "a write of a leased entry had an unknown outcome and was not repeated in time"
+		}
+	}
+	l.end(&Error{Code: ErrLeaseLost, Message: message})
 }
 
 func (l *Lease) shortenLocked(until time.Time) {
@@ -147,7 +154,7 @@ func (l *Lease) renew() {
 		l.recordRenewal(nil, &response, time.Time{})
 	} else if sentAt, ok := l.call("RenewLease", request, &response); ok {
 		l.recordRenewal(request.Entries, &response, sentAt)
-		l.recognizeRewrites()
+		l.dropReplaced()
 	}
 }
 
@@ -172,7 +179,6 @@ func (l *Lease) recordRenewal(entries []*gatewaypb.LeasedEntry, response *gatewa
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.checkExpiryLocked()
 	for i, sent := range entries {
 		switch key := string(sent.Key); {
 		// The entry was written again meanwhile.
@@ -184,6 +190,12 @@ func (l *Lease) recordRenewal(entries []*gatewaypb.LeasedEntry, response *gatewa
 			l.entries[key] = leasedEntry{sent.Revision, sentAt.Add(time.Duration(response.ValidForMs) * time.Millisecond), false}
 		}
 	}
+	l.updateExpiryLocked()
+}
+
+// updateExpiryLocked follows the entries' times, unless the lease has already expired.
+func (l *Lease) updateExpiryLocked() {
+	l.checkExpiryLocked()
 	l.safeUntil = time.Time{}
 	for _, entry := range l.entries {
 		l.shortenLocked(entry.safeUntil)

@@ -54,7 +54,7 @@ func (c *fakeCluster) respondWithEntry(value string, expiresAtMs uint64) {
 	c.respond(&gatewaypb.GetManyRequest{}, &gatewaypb.GetManyResponse{Results: []*gatewaypb.GetResponse{{Entry: entry}}})
 }
 
-func TestLeaseKeepsAnEntryWhoseRewriteHasAnUnknownOutcome(t *testing.T) {
+func TestLeaseAdoptsNoEqualValueAndWaitsForARepeatedWrite(t *testing.T) {
 	cluster, lease, interrupt := startRewrite(t)
 	expect(t, cluster.renew(lease, 0), 7)
 	// The entry is still renewed, because its rewrite is in flight.
@@ -64,7 +64,19 @@ func TestLeaseKeepsAnEntryWhoseRewriteHasAnUnknownOutcome(t *testing.T) {
 	check(t, call.SendMsg(&gatewaypb.RenewLeaseResponse{Dropped: []uint32{0}}))
 	call.end <- nil
 	cluster.respondWithEntry("new", 1)
-	expect(t, cluster.renew(lease), 9)
+	expect(t, cluster.renew(lease, 0), 7)
+	cluster.nextCall(&gatewaypb.GetManyRequest{})
+	safeUntil := func() time.Time {
+		lease.mu.Lock()
+		defer lease.mu.Unlock()
+		return lease.safeUntil
+	}
+	before := safeUntil()
+	end, err := lease.beginWrite(map[string]Value{"a": {}})
+	check(t, err)
+	end(10, nil)
+	expect(t, lease.listEntries()[0].Revision, 10)
+	expect(t, safeUntil().After(before), true)
 	check(t, lease.Context().Err())
 }
 
@@ -79,7 +91,7 @@ func TestLeaseLeavesAnEntryThatAnotherClientHasWritten(t *testing.T) {
 	}
 }
 
-func TestLeaseKeepsAnEntryWhoseRewriteIsAppliedAfterALaterOne(t *testing.T) {
+func TestLeaseKeepsTheDeadlineOfARewriteThatIsAppliedAfterALaterOne(t *testing.T) {
 	cluster, lease, interrupt := startRewrite(t)
 	interrupt()
 	later := start(func() error {
@@ -90,7 +102,7 @@ func TestLeaseKeepsAnEntryWhoseRewriteIsAppliedAfterALaterOne(t *testing.T) {
 	check(t, receive(t, later))
 	expect(t, cluster.renew(lease, 0), 7)
 	cluster.respondWithEntry("new", 1)
-	expect(t, cluster.renew(lease), 9)
+	expect(t, cluster.renew(lease, 0), 7)
 }
 
 func TestLeaseIsNeverSilentlyIgnored(t *testing.T) {

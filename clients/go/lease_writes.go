@@ -103,11 +103,16 @@ func (l *Lease) retainLocked(values map[string]Value, revision Revision, sentAt 
 		}()
 		return
 	}
+	wasOutdated := false
 	for key := range values {
 		if l.entries[key].revision < written.revision {
+			wasOutdated = wasOutdated || l.entries[key].isOutdated
 			l.entries[key] = written
 		}
 		l.rewrites[key].supersede(sentAt)
+	}
+	if wasOutdated {
+		l.updateExpiryLocked()
 	}
 	l.shortenLocked(written.safeUntil)
 	// The response was slow, so a renewal is already due.
@@ -138,8 +143,9 @@ func (l *Lease) settleLocked(key string) bool {
 	return entry.isOutdated
 }
 
-// recognizeRewrites reads the outdated entries with unconfirmed writes, and keeps those that have one of their values.
-func (l *Lease) recognizeRewrites() {
+// dropReplaced reads the outdated entries with unconfirmed writes, and drops those that have none of their values.
+// The others stay outdated until they are written again, because another client may have written an equal value.
+func (l *Lease) dropReplaced() {
 	request := &gatewaypb.GetManyRequest{Keyspace: l.client.config.Keyspace}
 	l.mu.Lock()
 	for key, r := range l.rewrites {
@@ -165,15 +171,13 @@ func (l *Lease) recognizeRewrites() {
 			continue
 		}
 		value := Value{Tag(found.GetTag()), found.GetValue()}
-		if _, isOwn := r.unconfirmed[value.fingerprint()]; isOwn && found.GetExpiresAtMs() > 0 {
-			l.entries[key] = leasedEntry{revision: found.Revision, safeUntil: entry.safeUntil}
-		} else {
+		if _, isEqual := r.unconfirmed[value.fingerprint()]; !isEqual || found.GetExpiresAtMs() == 0 {
 			clear(r.unconfirmed)
 			l.settleLocked(key)
+			// The next round extends the lease, and reads the entries that did not fit into this response.
+			l.renewSoon()
 		}
 	}
-	// The next round renews the recognized entries, and reads those that did not fit into this response.
-	l.renewSoon()
 }
 
 // leasedValue is what a write stores under a lease. An increment stores any counter.

@@ -4,9 +4,10 @@ import asyncio
 from typing import Any
 
 import pytest
-from clusters import eventually, raises
+from clusters import raises
 
 import skerry
+from skerry._runtime import now
 
 
 async def start_rewrite(
@@ -30,7 +31,7 @@ async def start_rewrite(
 
 
 @pytest.mark.parametrize("ending", ["timeout", "cancellation"])
-async def test_a_rewrite_with_an_unknown_outcome_stays_in_its_lease(
+async def test_a_rewrite_with_an_unknown_outcome_stays_in_its_lease_if_it_is_repeated(
     kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch, ending: str
 ) -> None:
     key = f"rewritten/{ending}"
@@ -42,9 +43,13 @@ async def test_a_rewrite_with_an_unknown_outcome_stays_in_its_lease(
         else:
             rewrite.cancel()
         await asyncio.gather(rewrite, return_exceptions=True)
-        entry = await kv.get(key)
-        assert entry is not None
-        await eventually(lambda: [one.revision for one in lease._keeper._list_entries()] == [entry.revision])
+        safe_until = lease._keeper._safe_until
+        await lease._keeper._renew()
+        assert lease._keeper._safe_until == safe_until
+        assert lease._keeper._find_next_renewal() > now()
+        revision = await kv.put(key, "new", lease=lease)
+        assert [one.revision for one in lease._keeper._list_entries()] == [revision]
+        assert lease._keeper._safe_until > safe_until
         assert lease.held
     assert await kv.get(key) is None
 
@@ -60,14 +65,12 @@ async def test_the_entry_of_another_writer_leaves_the_lease(
         with raises("UNDETERMINED", may_be_applied=True):
             await rewrite
         await kv.put(key, value, ttl=ttl)
-        # A background renewal may have read the rewrite just before, and adopt it during the first of these.
-        await lease._keeper._renew()
         await lease._keeper._renew()
         assert (lease.held, lease._keeper._list_entries()) == (True, [])
     assert await kv.get(key) is not None
 
 
-async def test_a_rewrite_that_is_applied_after_a_later_one_stays_in_its_lease(
+async def test_an_equal_value_is_neither_renewed_nor_deleted_and_its_deadline_keeps_running(
     kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with kv.lease(600) as lease:
@@ -75,9 +78,10 @@ async def test_a_rewrite_that_is_applied_after_a_later_one_stays_in_its_lease(
         response.set_exception(skerry.SkerryError("UNDETERMINED", "no response", may_be_applied=True))
         with raises("UNDETERMINED", may_be_applied=True):
             await rewrite
-        await kv.put("overtaken", "later", lease=lease)
+        revision = await kv.put("overtaken", "later", lease=lease)
         # The stores see no difference between this and the late arrival of the first rewrite.
-        revision = await kv.put("overtaken", "new", ttl=600)
+        await kv.put("overtaken", "new", ttl=600)
+        written = await kv.get("overtaken")
         await lease._keeper._renew()
-        await eventually(lambda: [one.revision for one in lease._keeper._list_entries()] == [revision])
-    assert await kv.get("overtaken") is None
+        assert [one.revision for one in lease._keeper._list_entries()] == [revision]
+    assert await kv.get("overtaken") == written

@@ -55,7 +55,8 @@ class Keeper:
     def is_held(self) -> bool:
         """Any thread may call it. Once it has found the lease expired, no later renewal revives it."""
         if not self._is_released and self.loss is None and now() >= self._safe_until:
-            self.loss = "no store renewed it in time"
+            unproven = "a write of one of its entries had an unknown outcome and was not repeated in time"
+            self.loss = unproven if self._outdated else "no store renewed it in time"
         return self.loss is None and not self._is_released and not self.gateway.cluster.tasks.is_closed
 
     async def start(self, deadline: float) -> None:
@@ -113,7 +114,7 @@ class Keeper:
                     self._settle(entry.key)
                 else:
                     self._entries[entry.key] = entry.revision, sent_at + response.valid_for_ms / 1000
-        await self._recognize_rewrites()
+        await self._drop_replaced()
         self._update_safe_until()
 
     def _update_safe_until(self) -> None:
@@ -121,24 +122,27 @@ class Keeper:
             self._safe_until = min((until for _, until in self._entries.values()), default=math.inf)
 
     def _find_next_renewal(self) -> float:
-        # Another renewal tells nothing about an outdated entry until its writes have ended.
-        waiting = {key for key in self._outdated if not self._rewrites[key].unconfirmed}
-        times = (until for key, (_, until) in self._entries.items() if key not in waiting)
-        return min(times, default=math.inf) - self._safe_for + self._interval
+        times = [until - self._safe_for for key, (_, until) in self._entries.items() if key not in self._outdated]
+        for key in self._outdated:
+            # Another renewal tells nothing about an outdated entry until its writes have ended.
+            if self._rewrites[key].unconfirmed:
+                times.append(max(self._entries[key][1] - self._safe_for, self._rewrites[key].matched_at))
+        return min(times, default=math.inf) + self._interval
 
-    async def _recognize_rewrites(self) -> None:
-        """Reads the outdated entries with unconfirmed writes, and keeps those that they have produced."""
+    async def _drop_replaced(self) -> None:
+        """Reads the outdated entries with unconfirmed writes, and drops those that have none of their values."""
         keys = [key for key in self._outdated if self._rewrites[key].unconfirmed]
         if not keys:
             return
+        keys.sort(key=lambda key: self._rewrites[key].matched_at)
         request = pb.GetManyRequest(keyspace=self.gateway.cluster.keyspace, keys=keys)
         left = self._safe_until - now()
         response = await self.gateway.call("GetMany", request, pb.GetManyResponse, left, each=self._each)
         # The next round reads the entries that did not fit into this response.
         for key, result in zip(keys, response.results, strict=False):
             if key in self._outdated and self._rewrites[key].may_have_written(result.entry):
-                self._outdated.remove(key)
-                self._entries[key] = result.entry.revision, self._entries[key][1]
+                # Another client may have written an equal value, so only a confirmed write keeps the entry.
+                self._rewrites[key].matched_at = now()
             elif key in self._outdated:
                 self._rewrites[key].unconfirmed.clear()
                 self._settle(key)

@@ -1,6 +1,7 @@
 """The writes that may give a leased entry a revision which its lease has not seen."""
 
 import hashlib
+import math
 
 from skerry import _limits as limits
 from skerry._proto import gateway_pb2 as pb
@@ -18,6 +19,8 @@ class Rewrites:
         self.in_flight = 0
         self.unconfirmed: dict[tuple[int, bytes], float] = {}
         """When the last write of each value failed."""
+        self.matched_at = -math.inf
+        """When the key was last found to have one of these values."""
 
     def add_unconfirmed(self, data: bytes, tag: int) -> None:
         self.unconfirmed[_to_fingerprint(data, tag)] = now()

@@ -91,7 +91,8 @@ export interface LeaseHost {
  *
  * A renewal is one small write per entry, conditional on the entry's revision. The writes for one shard share
  * a frame and a Raft log entry. An entry with another revision leaves the lease only if none of the lease's
- * own writes can have produced it. Until that is known, the entry's deadline keeps running.
+ * own writes can have produced it. Until that is known, the entry's deadline keeps running. Rows do not name
+ * their writer, so the lease renews and deletes only revisions that a response has confirmed as its own.
  */
 export class Lease implements AsyncDisposable {
   /** How many milliseconds the entries live without a renewal. */
@@ -335,14 +336,10 @@ export class Lease implements AsyncDisposable {
   /** A renewal has found that the entry has lost its revision. `row` is undefined unless the key was read. */
   #judgeReplacement(entry: LeasedEntry, row: DecodedRow | null | undefined): void {
     const name = toMapKey(entry.key);
-    if (row !== null && row !== undefined && this.#unconfirmed.get(name)?.includes(row) === true) {
-      const adopted = { key: entry.key, revision: row.revision, sent: entry.sent };
-      this.#entries.set(name, adopted);
-      void this.#renew(adopted);
-      return;
-    }
-    if (row !== undefined) this.#unconfirmed.delete(name);
     entry.isOutdated = true;
+    // Another client may have written an equal value, so only a confirmed write can keep the entry.
+    if (row !== null && row !== undefined && this.#unconfirmed.get(name)?.includes(row) === true) return;
+    if (row !== undefined) this.#unconfirmed.delete(name);
     this.#settleOutdated(name);
   }
 
@@ -362,8 +359,14 @@ export class Lease implements AsyncDisposable {
   #checkDeadline(): boolean {
     if (this.#hasEnded || this.#leftMs() > 0) return this.#hasEnded;
     this.#updateOldest();
-    if (this.#leftMs() <= 0) this.#finish('could not be renewed in time');
+    if (this.#leftMs() <= 0) this.#finish(this.#explainExpiry());
     return this.#hasEnded;
+  }
+
+  #explainExpiry(): string {
+    const isUnproven = [...this.#entries].some(([name, entry]) => entry.isOutdated === true && this.#hasUnconfirmed(name));
+    const cause = isUnproven ? ': a write of one of its entries had an unknown outcome and was not repeated' : '';
+    return `could not be renewed in time${cause}`;
   }
 
   #updateOldest(): void {

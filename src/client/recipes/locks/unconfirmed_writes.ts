@@ -33,7 +33,8 @@ export function findUnconfirmed(
 
 /**
  * The writes of one leased key whose outcome is unknown. If one of them was applied, the entry has a revision
- * that its lease has never seen, so the lease recognizes the entry by its value.
+ * that its lease has never seen. A different value proves that another write has replaced the entry. An equal
+ * value proves nothing.
  */
 export class UnconfirmedWrites {
   /** When the last write of each fingerprint failed, on the monotonic clock. */

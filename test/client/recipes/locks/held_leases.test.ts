@@ -30,18 +30,47 @@ const rewrites: Record<string, (kv: Kv, lease: Lease) => Promise<unknown>> = {
 };
 
 for (const [name, rewrite] of Object.entries(rewrites)) {
-  await world.test(t, `a lease keeps an entry that ${name} has rewritten without a response`, async (t, other) => {
+  await world.test(t, `a lease ends in time if ${name} has rewritten an entry without a response`, async (t, other) => {
     await using kv = await connectHolder();
     const lease = await kv.lease({ ttl });
     await kv.increment('key', 1, { lease });
     t.equal(await withoutResponse(() => rewrite(kv, lease)), 'UNDETERMINED');
-    await world.pass(3 * ttl);
+    await world.pass(0.8 * ttl);
     t.equal(Number((await other.get('key')).value), 2);
-    t.equal(lease.signal.aborted, false);
-    await lease.release();
-    t.equal((await other.get('key')).value, null);
+    assertMatch(t, lease.signal.reason, { message: /unknown outcome and was not repeated/ });
+    await other.delete('key');
   });
 }
+
+await world.test(t, 'a lease keeps an entry whose unconfirmed write is repeated', async (t, other) => {
+  await using kv = await connectHolder();
+  const lease = await kv.lease({ ttl });
+  await kv.increment('key', 1, { lease });
+  t.equal(await withoutResponse(() => kv.increment('key', 1, { lease, timeoutMs })), 'UNDETERMINED');
+  await world.pass(0.6 * ttl);
+  await kv.increment('key', 0, { lease });
+  await world.pass(2 * ttl);
+  t.strictSame([Number((await other.get('key')).value), lease.signal.aborted], [2, false]);
+  await lease.release();
+  t.equal((await other.get('key')).value, null);
+});
+
+await world.test(t, "a lease neither renews nor deletes another client's equal value or counter", async (t, other) => {
+  await using kv = await connectHolder();
+  const lease = await kv.lease({ ttl });
+  const writes = [
+    () => kv.set('equal', 1, { lease, timeoutMs }),
+    () => kv.increment('count', 1, { lease, timeoutMs }),
+  ];
+  for (const write of writes) await write();
+  for (const write of writes) t.equal(await withoutResponse(write), 'UNDETERMINED');
+  await other.set('equal', 1, { expireIn: ttl });
+  await other.increment('count', 5, { expireIn: ttl });
+  const written = await other.getMany(['equal', 'count']);
+  await world.pass(0.5 * ttl);
+  await lease.release();
+  t.strictSame(await other.getMany(['equal', 'count']), written);
+});
 
 await world.test(t, "a lease does not take another client's entry for its unconfirmed write", async (t, other) => {
   await using kv = await connectHolder();
