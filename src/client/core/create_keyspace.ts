@@ -44,8 +44,8 @@ export async function createKeyspace(
   runtime: Runtime,
   deadlineMs: number,
 ): Promise<Keyspace> {
-  // The placement service rejects this call, unless the keyspace has just been dropped.
-  if (await exists(calls)) return calls.create();
+  // The placement service rejects the creation of an existing keyspace, unless it has just been dropped.
+  const existed = await exists(calls);
   let unknown: SkerryError;
   try {
     const created = await calls.create();
@@ -54,7 +54,7 @@ export async function createKeyspace(
     const message = `keyspace ${JSON.stringify(shape.name)} exists, but is not ready yet: see skerry cluster health`;
     unknown = new SkerryError('UNDETERMINED', message);
   } catch (error) {
-    if (!wasInterrupted(error)) throw error;
+    if (existed || !wasInterrupted(error)) throw error;
     unknown = error;
   }
   while (runtime.nowMs() < deadlineMs) {

@@ -66,6 +66,7 @@ t.test('a keyspace is created with one request if it gets a response', async (t)
 t.test('the wait continues if placement responds before the keyspace is ready', async (t) => {
   t.equal(await scripted([creating], [[creating], [ready]]).run(), ready);
   await assertRejects(t, scripted([creating], [[creating]]).run(), { code: 'UNDETERMINED', message: /not ready/ });
+  t.equal(await scripted([creating], [[ready]], null).run(), ready, 'also if its predecessor has just been dropped');
 });
 
 t.test('a rejection of the first attempt is returned', async (t) => {
