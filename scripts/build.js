@@ -13,6 +13,7 @@ import {
   productFolders,
   programsFolder,
   withoutPrivateMembers,
+  withoutSourceMap,
 } from './compiled_files.js';
 
 const stampFile = 'dist/.product_stamp';
@@ -26,9 +27,10 @@ const settings = [
   'scripts/bundled_licences.js',
 ];
 
+/** Ignores the references to source maps, which are removed below. */
 function hashOf(files) {
   const hash = createHash('sha256');
-  for (const file of files) hash.update(`${file}\0`).update(readFileSync(file));
+  for (const file of files) hash.update(`${file}\0`).update(withoutSourceMap(readFileSync(file, 'latin1')), 'latin1');
   return hash.digest('hex');
 }
 
@@ -79,9 +81,9 @@ if (!existsSync(stampFile) || readFileSync(stampFile, 'utf8') !== stampOf(source
   await import('./bundle.js');
   writeFileSync(stampFile, stampOf(sources));
 }
-for (const file of compiledProductFiles().filter((name) => name.endsWith('.d.ts'))) {
-  const declarations = readFileSync(file, 'utf8');
-  const edited = withoutPrivateMembers(declarations);
-  if (edited !== declarations) writeFileSync(file, edited);
+for (const file of compiledProductFiles().filter((name) => /\.(d\.ts|js)$/.test(name))) {
+  const text = readFileSync(file, 'utf8');
+  const edited = file.endsWith('.js') ? withoutSourceMap(text) : withoutPrivateMembers(text);
+  if (edited !== text) writeFileSync(file, edited);
 }
 await import('./build_accelerator.js');

@@ -22,6 +22,9 @@ export const compiledProductFiles = () => filesIn(productFolders.map((folder) =>
 export const hasSource = (file) =>
   ['.ts', '.tsx'].some((end) => existsSync(file.slice('dist/'.length).replace(/(\.d\.ts|\.js|\.js\.map)$/, end)));
 
+/** No package has the source maps, and tools warn about a reference to a missing one. */
+export const withoutSourceMap = (code) => code.replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
+
 /**
  * Removes the private members from a declaration file. TypeScript compares classes with private members
  * nominally, so it would reject a Kv from skerry where a Kv from skerry-client is expected.

@@ -7,7 +7,7 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { compiledProductFiles, hasSource, programsFolder, withoutPrivateMembers } from './compiled_files.js';
+import { compiledProductFiles, hasSource, programsFolder, withoutPrivateMembers, withoutSourceMap } from './compiled_files.js';
 
 const out = process.argv[2] ?? '.build/packages';
 const whole = JSON.parse(readFileSync('package.json', 'utf8'));
@@ -40,7 +40,7 @@ function closure(entries, filesOf = (path) => [path, typesOf(path)]) {
 }
 
 function readCompiled(file) {
-  const text = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
+  const text = withoutSourceMap(readFileSync(file, 'utf8'));
   return file.endsWith('.d.ts') ? withoutPrivateMembers(text) : text;
 }
 
