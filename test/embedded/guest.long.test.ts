@@ -302,3 +302,25 @@ t.test('a restore creates a missing database only after it has checked the backu
   }
   await assertFails('a backup without its chunks', '--replicas', '1');
 });
+
+t.test('no keyspace of a failed restore opens, even if the restore had not begun it', async (t) => {
+  const [source, backup, damaged, restored] = [newPath(t), newPath(t), newPath(t), newPath(t)];
+  const keyspaces = ['books', 'users'];
+  for (const keyspace of keyspaces) {
+    await using kv = await open(source, { keyspace });
+    await kv.set('key', keyspace);
+  }
+  await skerry('--database', source, 'backup', 'create', '--to', backup);
+  cpSync(backup, damaged, { recursive: true, filter: (path) => path.endsWith('.json') || !statSync(path).isFile() });
+  const restore = ['--database', restored, 'backup', 'restore', '--no-verify', '--from'];
+  t.not((await runSkerry([...restore, damaged])).code, 0);
+  for (const keyspace of keyspaces) {
+    await assertRejects(t, open(restored, { keyspace }), { details: { reason: 'KEYSPACE_RESTORING' } });
+  }
+  const { code, stderr } = await runSkerry([...restore, backup]);
+  t.strictSame([code, stderr.match(/waiting/g)?.length], [0, 1], `only the begun keyspace waits: ${stderr}`);
+  for (const keyspace of keyspaces) {
+    await using kv = await open(restored, { keyspace });
+    t.equal((await kv.get('key')).value, keyspace);
+  }
+});

@@ -10,7 +10,7 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 import { readChunk } from './chunk.js';
 import { chunksInFlightMax, requestTimeoutMs } from './limits.js';
 import type { SavedKeyspace } from './manifest.js';
-import { readMarker, RestoreClaim, type RestoreMarker, type StoredMarker } from './restore_claim.js';
+import { noProgress, readMarker, RestoreClaim, type RestoreMarker, type StoredMarker } from './restore_claim.js';
 import { type EntryOptions, listPlannedChunks, restoreEntries } from './restore_entries.js';
 import type { RestorePlan } from './restore_plan.js';
 import { hashShardsMax } from '../../base/limits.js';
@@ -57,7 +57,7 @@ export async function inspectDestination(
   const existing = (await cluster.admin.listKeyspaces()).find(({ name }) => name === options.name);
   const marker = stored?.marker ?? null;
   if (existing === undefined) return { state: 'free', stored };
-  // The earlier run stopped while it created the keyspace, unless somebody else created it afterwards.
+  // The earlier run stopped before or while it created the keyspace, unless somebody else created it afterwards.
   if (marker?.keyspaceId === 0)
     return { state: (await isEmpty(cluster, options.name)) ? 'abandoned' : 'taken', stored };
   if (marker?.keyspaceId !== existing.keyspaceId) return { state: 'taken', stored };
@@ -159,13 +159,7 @@ export async function restoreKeyspace(
     log(`an earlier run has already restored ${name}`);
     return earlier?.entries ?? 0;
   }
-  const fresh = {
-    isComplete: false,
-    source: describeSource(plan, options),
-    restoredUpTo: '',
-    entriesUpTo: '',
-    entries: 0,
-  };
+  const fresh = { ...noProgress, source: describeSource(plan, options) };
   const claim = new RestoreClaim(
     cluster,
     name,
@@ -200,12 +194,13 @@ export async function restoreKeyspace(
 
 /** `replacement` is the progress to start again from, if an abandoned keyspace must be dropped first. */
 async function createKeyspace(
-  { admin }: BackupCluster,
+  cluster: BackupCluster,
   plan: RestorePlan,
   options: RestoreOptions,
   claim: RestoreClaim,
   replacement: Partial<RestoreMarker> | null,
 ): Promise<void> {
+  const { admin } = cluster;
   const { name } = options;
   if (replacement !== null) {
     options.log(`dropping the incomplete keyspace ${name} that an interrupted restore has left`);
@@ -219,8 +214,8 @@ async function createKeyspace(
     const created = await admin.createKeyspace(name, { ...toCreateOptions(plan.keyspace, options), wait: true });
     claim.marker.keyspaceId = created.keyspaceId;
   } catch (error) {
-    // The marker must not hide a keyspace that somebody else creates.
-    if (error instanceof SkerryError && error.code !== 'UNDETERMINED' && !error.retryable) await claim.release(true);
+    // The marker must not hide another user's data. Otherwise it stays, so that no client opens an empty keyspace.
+    if (hasErrorCode(error, 'ALREADY_EXISTS') && !(await isEmpty(cluster, name))) await claim.release(true);
     throw error;
   }
   await claim.flush();

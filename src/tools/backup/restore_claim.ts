@@ -14,6 +14,9 @@ import { requestTimeoutMs, restoreLeaseMs, restoreRenewalMs, restoreSilenceMs } 
  * its renewals keep a second run from writing at the same time.
  */
 
+/** The owner of a marker that only reserves a name. No run has to wait for it. */
+const noOwner = -1;
+
 const markerSchema = z.object({
   /** 0 until the keyspace has been created. */
   keyspaceId: z.int(),
@@ -38,6 +41,8 @@ export interface StoredMarker {
   readonly version: number;
 }
 
+export const noProgress = { isComplete: false, restoredUpTo: '', entriesUpTo: '', entries: 0 } as const;
+
 /** Returns null if the user may not use the metadata table. */
 export async function readMarker({ meta }: BackupCluster, name: string): Promise<StoredMarker | null> {
   try {
@@ -47,6 +52,39 @@ export async function readMarker({ meta }: BackupCluster, name: string): Promise
   } catch (error) {
     if (hasErrorCode(error, 'PERMISSION_DENIED')) return null;
     throw error;
+  }
+}
+
+/**
+ * Hides the keyspaces that a command has yet to create. Applications create missing keyspaces, and would take
+ * an empty one for their data if the command failed before it had reached them.
+ * @throws BackupError RUNNING, SkerryError
+ */
+export async function reserveNames(cluster: BackupCluster, names: readonly string[]): Promise<void> {
+  const listNames = async (): Promise<Set<string>> =>
+    new Set((await cluster.admin.listKeyspaces()).map(({ name }) => name));
+  const existing = await listNames();
+  const versions = new Map<string, number>();
+  for (const name of names.filter((one) => !existing.has(one))) {
+    const stored = await readMarker(cluster, name);
+    if (stored === null) break;
+    const earlier = stored.marker?.isComplete === false ? stored.marker : null;
+    if (earlier?.keyspaceId === 0) continue;
+    const marker = { ...noProgress, source: '', keyspaceId: 0, owner: earlier?.owner ?? noOwner };
+    versions.set(name, await saveMarker(cluster, name, marker, stored.version));
+  }
+  // A marker must not hide a keyspace that an application has opened just before it was saved.
+  for (const name of await listNames()) {
+    const ifVersion = versions.get(name);
+    if (ifVersion !== undefined) await cluster.meta.delete(restoreMarkerPrefix + name, { ifVersion });
+  }
+}
+
+async function saveMarker({ meta }: BackupCluster, name: string, marker: RestoreMarker, ifVersion: number): Promise<number> {
+  try {
+    return await meta.set(restoreMarkerPrefix + name, JSON.stringify(marker), { ifVersion });
+  } catch (error) {
+    throw hasReason(error, 'VERSION_NOT_MATCH') ? restoreInProgress(name) : error;
   }
 }
 
@@ -81,7 +119,7 @@ export class RestoreClaim {
   /** Replaces the stored marker, once its owner has stopped renewing it. @throws BackupError RUNNING */
   async take({ marker, version }: StoredMarker, log: (text: string) => void): Promise<void> {
     const { runtime } = this.#cluster;
-    if (marker?.isComplete === false) {
+    if (marker?.isComplete === false && marker.owner !== noOwner) {
       log(`waiting ${restoreSilenceMs / 1000} s to be sure that the earlier restore of ${this.#name} has stopped`);
       await sleep(runtime, restoreSilenceMs);
     }
@@ -134,11 +172,7 @@ export class RestoreClaim {
   }
 
   async #save(ifVersion: number, startMs: number): Promise<void> {
-    try {
-      await this.#cluster.meta.set(restoreMarkerPrefix + this.#name, JSON.stringify(this.marker), { ifVersion });
-      this.#renewedAtMs = startMs;
-    } catch (error) {
-      throw hasReason(error, 'VERSION_NOT_MATCH') ? restoreInProgress(this.#name) : error;
-    }
+    await saveMarker(this.#cluster, this.#name, this.marker, ifVersion);
+    this.#renewedAtMs = startMs;
   }
 }

@@ -14,7 +14,7 @@ import {
   restoreKeyspace,
   type RestoreOptions,
 } from '../../backup/restore_backup.js';
-import { removeMarkers } from '../../backup/restore_claim.js';
+import { removeMarkers, reserveNames } from '../../backup/restore_claim.js';
 import { listPlannedChunks } from '../../backup/restore_entries.js';
 import type { RestorePlan } from '../../backup/restore_plan.js';
 import { restoreAccess, restoreMetadata } from '../../backup/saved_settings.js';
@@ -43,6 +43,8 @@ interface KeyspaceRestore {
   readonly plan: RestorePlan;
   readonly options: RestoreOptions;
 }
+
+const toNames = (restores: readonly KeyspaceRestore[]): string[] => restores.map(({ options }) => options.name);
 
 /** Encodes a prefix in the text form. A mistyped tuple is rejected, because it would restore nothing. */
 function parsePrefix(text: string): Buffer {
@@ -107,6 +109,7 @@ async function restoreKeyspaces(
   target: BackupTarget,
   restores: readonly KeyspaceRestore[],
 ): Promise<void> {
+  await reserveNames(cluster, toNames(restores));
   let entries = 0;
   await withProgress('bytes restored', restores, async ({ plan, options }) => {
     const restored = await restoreKeyspace(cluster, target, plan, options);
@@ -119,7 +122,7 @@ async function restoreKeyspaces(
     message(`${options.name} is not archived until you run: skerry keyspace history set ${options.name} --retain 24h`);
   }
   message(
-    `restored ${plural(entries, 'entry', 'entries')} to ${restores.map(({ options }) => options.name).join(', ')}`,
+    `restored ${plural(entries, 'entry', 'entries')} to ${toNames(restores).join(', ')}`,
   );
 }
 
@@ -186,15 +189,14 @@ export function restoreCommand(): Command {
         await createDatabase();
       }
       await withCluster(command, async (cluster) => {
+        // A new database remains even if a check fails.
+        if (createDatabase !== undefined) await reserveNames(cluster, toNames(all));
         const restores = await checkRestores(cluster, all, flags);
         if (createDatabase === undefined) await verify(restores);
         if (restores.length > 0) await restoreKeyspaces(cluster, target, restores);
         if (metadataEntries !== null) await restoreMetadataTable(cluster, metadataEntries);
         if (flags.access === true && access !== undefined) await restoreUsers(cluster, access);
-        await removeMarkers(
-          cluster,
-          all.map(({ options }) => options.name),
-        );
+        await removeMarkers(cluster, toNames(all));
       });
     });
 }
