@@ -136,6 +136,21 @@ t.test('a range in a hash keyspace requires a keyspace-wide grant, unless it is 
   t.equal(await world.resolve(client.get('{web}1')), null);
   t.equal(await guarded.outcome(() => client.set('plain1', 'x')), 'ok');
   t.equal(await guarded.outcome(() => client.deleteRange({ prefix: 'plain', fullScan: true })), 'ok', 'key by key');
+
+  const narrow = await world.connect({ token: (await guarded.user('bob', [READ], [WRITE, 'plain1'])).token });
+  const keys = ['plain3', ...Array.from({ length: 8 }, (_, at) => `plain1${at}`)];
+  await world.resolve(Promise.all(keys.map((key) => client.set(key, 'x'))));
+  const range = { prefix: 'plain', fullScan: true };
+  t.equal(await guarded.outcome(() => narrow.deleteRange(range)), 'PERMISSION_DENIED');
+  t.equal(await world.resolve(narrow.count(range)), keys.length, 'the permitted keys remain too');
+  t.equal(await guarded.outcome(() => narrow.deleteRange({ ...range, prefix: 'plain1' })), 'ok');
+  t.equal(await world.resolve(narrow.count(range)), 1);
+  t.equal(
+    await guarded.outcome(() => narrow.deleteRange(range)),
+    'PERMISSION_DENIED',
+    'an empty shard applies nothing',
+  );
+  narrow.close();
   t.equal(await world.resolve(client.get('plain1')), null);
   client.close();
   admin.close();

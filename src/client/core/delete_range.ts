@@ -1,8 +1,16 @@
 import { assert, must } from '../../base/assert.js';
 import { scanRowsDefault } from '../../base/limits.js';
 import { within } from '../../base/runtime.js';
-import { decodeKey, endOfPrefix, hasPrefix, inRange, type KeySpan, partitioningHash } from '../../model/encoded_key.js';
-import type { Mutation } from '../../net/wire/kv_codec.js';
+import {
+  decodeKey,
+  endOfPrefix,
+  hasPrefix,
+  inRange,
+  type KeySpan,
+  partitioningHash,
+  tokenBytes,
+} from '../../model/encoded_key.js';
+import { fenceRevision, type Mutation } from '../../net/wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
 import { forEachBounded } from './bounded.js';
 import {
@@ -47,10 +55,11 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
       await (needsFirst ? first : (accepted ??= within(core.runtime, shardSilenceMs, first)));
     }
     const conditions = span.endKey.equals(range.endKey) ? undefined : { rangeEnd: range.endKey };
-    const deletion = isScanned ? deleteFound(direct, bounds, span) : deleteSpan(direct, span, conditions);
+    const deletion = isScanned
+      ? deleteFound(direct, bounds, span, 'unchecked').then((batches) => void (applied += Math.min(1, batches)))
+      : deleteSpan(direct, span, conditions).then(() => void applied++);
     if (isFirst) settleFirst(deletion);
     await (isFirst ? first : deletion);
-    applied++;
   };
   const parts = divideIntoParts(context, range).map((part, at) => {
     const contains = (key: Buffer): boolean => inRange(key, part.startKey, part.endKey) && matches(key);
@@ -94,13 +103,16 @@ function divideByShard({ core, deadlineMs, signal }: BatchContext, span: KeySpan
 
 /**
  * Like deleteRange(), but deletes one shard at a time, and stops at the first failure. Each shard's part
- * takes its place among the client's writes only when it begins.
+ * takes its place among the client's writes only when it begins. The caller checks its own user's grants.
  */
 export async function deleteRangeByShard(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { core } = context;
   const range = encodedRange(core.keyspace.partitioning, bounds);
   if (range === null) return;
-  if (needsScan(context, bounds)) return deleteFound(context, bounds, range);
+  if (needsScan(context, bounds)) {
+    await deleteFound(context, bounds, range, 'checked');
+    return;
+  }
   const divided = divideByShard(context, range);
   for (const [parts, span] of (Array.isArray(divided) ? divided : await divided).entries()) {
     await deleteSpanInOrder(context, span).catch((error: unknown) => {
@@ -185,8 +197,27 @@ function start(
   );
 }
 
-/** Scans for the keys and deletes them. */
-async function deleteFound(context: BatchContext, bounds: KeyBounds, span: KeySpan): Promise<void> {
+/**
+ * Asks the shard of a key whether the user may delete all keys with a prefix. Deleting the prefix within one
+ * hash token needs exactly that grant, and a check that never passes keeps the request from having an effect.
+ * @throws SkerryError PERMISSION_DENIED
+ */
+function checkGrant(context: BatchContext, prefix: Buffer, key: Buffer): Promise<void> {
+  const startKey = Buffer.concat([context.core.encodedKey(key).subarray(0, tokenBytes), prefix]);
+  return deleteSpan(
+    context,
+    { startKey, endKey: endOfPrefix(startKey) },
+    { checks: [{ key, revision: fenceRevision }] },
+  );
+}
+
+/** Scans for the keys and deletes them. Returns the number of batches that it has written. */
+async function deleteFound(
+  context: BatchContext,
+  bounds: KeyBounds,
+  span: KeySpan,
+  grant: 'checked' | 'unchecked',
+): Promise<number> {
   const { core, deadlineMs, signal, consistency, lane } = context;
   const pages = scanPages(core, {
     ...bounds,
@@ -205,7 +236,9 @@ async function deleteFound(context: BatchContext, bounds: KeyBounds, span: KeySp
   const flush = async (): Promise<void> => {
     const items = keys.map((key) => toBatchItem<Mutation>(core, key, { kind: 'delete', key }));
     keys = [];
-    if (items.length === 0) return;
+    const [first] = items;
+    if (first === undefined) return;
+    if (parts === 0 && grant === 'unchecked') await checkGrant(context, bounds.prefix, first.content.key);
     await batchWrite(context, items);
     parts++;
   };
@@ -217,6 +250,7 @@ async function deleteFound(context: BatchContext, bounds: KeyBounds, span: KeySp
       }
     }
     await flush();
+    return parts;
   } catch (error) {
     throw failureAfter(parts, error);
   }
