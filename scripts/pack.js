@@ -7,7 +7,13 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { compiledProductFiles, hasSource, programsFolder, withoutPrivateMembers, withoutSourceMap } from './compiled_files.js';
+import {
+  compiledProductFiles,
+  hasSource,
+  programsFolder,
+  withoutPrivateMembers,
+  withoutSourceMap,
+} from './compiled_files.js';
 
 const out = process.argv[2] ?? '.build/packages';
 const whole = JSON.parse(readFileSync('package.json', 'utf8'));

@@ -60,7 +60,11 @@ t.test('an install from a git URL runs the playground and the examples of the RE
     'src',
     'store',
   ]);
-  const references = await projects.run(directory, 'grep', ['-rl', '^//# sourceMappingURL', 'node_modules/skerry/dist']);
+  const references = await projects.run(directory, 'grep', [
+    '-rl',
+    '^//# sourceMappingURL',
+    'node_modules/skerry/dist',
+  ]);
   t.strictSame([references.code, references.stdout.toString()], [1, ''], 'no file refers to a source map');
   const addon = 'dist/native/accelerator.node';
   const isAccelerated = existsSync(join(directory, 'node_modules/skerry', addon));

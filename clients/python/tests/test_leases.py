@@ -84,4 +84,7 @@ async def test_an_equal_value_is_neither_renewed_nor_deleted_and_its_deadline_ke
         written = await kv.get("overtaken")
         await lease._keeper._renew()
         assert [one.revision for one in lease._keeper._list_entries()] == [revision]
-    assert await kv.get("overtaken") == written
+    entry = await kv.get("overtaken")
+    assert entry is not None
+    assert written is not None
+    assert (entry.revision, entry.expires_at) == (written.revision, written.expires_at)

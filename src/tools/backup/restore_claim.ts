@@ -80,7 +80,12 @@ export async function reserveNames(cluster: BackupCluster, names: readonly strin
   }
 }
 
-async function saveMarker({ meta }: BackupCluster, name: string, marker: RestoreMarker, ifVersion: number): Promise<number> {
+async function saveMarker(
+  { meta }: BackupCluster,
+  name: string,
+  marker: RestoreMarker,
+  ifVersion: number,
+): Promise<number> {
   try {
     return await meta.set(restoreMarkerPrefix + name, JSON.stringify(marker), { ifVersion });
   } catch (error) {

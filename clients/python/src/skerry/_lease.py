@@ -130,7 +130,7 @@ class Keeper:
         return min(times, default=math.inf) + self._interval
 
     async def _drop_replaced(self) -> None:
-        """Reads the outdated entries with unconfirmed writes, and drops those that have none of their values."""
+        """Reads the outdated entries with unconfirmed writes, and drops those with another value."""
         keys = [key for key in self._outdated if self._rewrites[key].unconfirmed]
         if not keys:
             return

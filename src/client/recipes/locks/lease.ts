@@ -364,7 +364,9 @@ export class Lease implements AsyncDisposable {
   }
 
   #explainExpiry(): string {
-    const isUnproven = [...this.#entries].some(([name, entry]) => entry.isOutdated === true && this.#hasUnconfirmed(name));
+    const isUnproven = [...this.#entries].some(
+      ([name, entry]) => entry.isOutdated === true && this.#hasUnconfirmed(name),
+    );
     const cause = isUnproven ? ': a write of one of its entries had an unknown outcome and was not repeated' : '';
     return `could not be renewed in time${cause}`;
   }

@@ -121,9 +121,7 @@ async function restoreKeyspaces(
     if (!lostHistory || options.name !== plan.keyspace.name) continue;
     message(`${options.name} is not archived until you run: skerry keyspace history set ${options.name} --retain 24h`);
   }
-  message(
-    `restored ${plural(entries, 'entry', 'entries')} to ${toNames(restores).join(', ')}`,
-  );
+  message(`restored ${plural(entries, 'entry', 'entries')} to ${toNames(restores).join(', ')}`);
 }
 
 function notSaved(what: string): CommandError {

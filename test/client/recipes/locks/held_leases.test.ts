@@ -58,10 +58,7 @@ await world.test(t, 'a lease keeps an entry whose unconfirmed write is repeated'
 await world.test(t, "a lease neither renews nor deletes another client's equal value or counter", async (t, other) => {
   await using kv = await connectHolder();
   const lease = await kv.lease({ ttl });
-  const writes = [
-    () => kv.set('equal', 1, { lease, timeoutMs }),
-    () => kv.increment('count', 1, { lease, timeoutMs }),
-  ];
+  const writes = [() => kv.set('equal', 1, { lease, timeoutMs }), () => kv.increment('count', 1, { lease, timeoutMs })];
   for (const write of writes) await write();
   for (const write of writes) t.equal(await withoutResponse(write), 'UNDETERMINED');
   await other.set('equal', 1, { expireIn: ttl });
