@@ -42,8 +42,8 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
   const matches = (key: Buffer): boolean => !isScanned || hasPrefix(decodeKey(partitioning, key), bounds.prefix);
   // Only the first shard sees the whole range, and rejects it if it exceeds the user's grants. The others
   // wait for its outcome. Those that would be rejected too wait no longer than a healthy shard needs.
-  let settleFirst: (outcome: Promise<void>) => void = () => undefined;
-  const first = new Promise<void>((resolve) => (settleFirst = resolve));
+  let settleFirst: (outcome: Promise<unknown>) => void = () => undefined;
+  const first = new Promise<unknown>((resolve) => (settleFirst = resolve));
   const failures: unknown[] = [];
   first.catch((error: unknown) => void failures.push(error));
   let accepted: Promise<unknown> | null = null;
@@ -56,10 +56,12 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
     }
     const conditions = span.endKey.equals(range.endKey) ? undefined : { rangeEnd: range.endKey };
     const deletion = isScanned
-      ? deleteFound(direct, bounds, span, 'unchecked').then((batches) => void (applied += Math.min(1, batches)))
-      : deleteSpan(direct, span, conditions).then(() => void applied++);
+      ? deleteFound(direct, bounds, span, 'unchecked').then((batches) => batches > 0)
+      : deleteSpan(direct, span, conditions).then(() => true);
     if (isFirst) settleFirst(deletion);
     await (isFirst ? first : deletion);
+    // A scan that has found no keys has applied nothing.
+    if (await deletion) applied++;
   };
   const parts = divideIntoParts(context, range).map((part, at) => {
     const contains = (key: Buffer): boolean => inRange(key, part.startKey, part.endKey) && matches(key);

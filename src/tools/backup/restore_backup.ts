@@ -57,7 +57,7 @@ export async function inspectDestination(
   const existing = (await cluster.admin.listKeyspaces()).find(({ name }) => name === options.name);
   const marker = stored?.marker ?? null;
   if (existing === undefined) return { state: 'free', stored };
-  // The earlier run stopped before or while it created the keyspace, unless somebody else created it afterwards.
+  // The earlier run had not finished creating the keyspace, so somebody else may have created it.
   if (marker?.keyspaceId === 0)
     return { state: (await isEmpty(cluster, options.name)) ? 'abandoned' : 'taken', stored };
   if (marker?.keyspaceId !== existing.keyspaceId) return { state: 'taken', stored };
@@ -214,7 +214,7 @@ async function createKeyspace(
     const created = await admin.createKeyspace(name, { ...toCreateOptions(plan.keyspace, options), wait: true });
     claim.marker.keyspaceId = created.keyspaceId;
   } catch (error) {
-    // The marker must not hide another user's data. Otherwise it stays, so that no client opens an empty keyspace.
+    // The marker must not hide another user's data. An empty keyspace stays hidden.
     if (hasErrorCode(error, 'ALREADY_EXISTS') && !(await isEmpty(cluster, name))) await claim.release(true);
     throw error;
   }
