@@ -1,7 +1,7 @@
 import { scanBytesMax, scanRowsDefault } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
-import { toMapKey } from '../../src/model/encoded_key.js';
+import { isBelow, toMapKey } from '../../src/model/encoded_key.js';
 import { isOnlyCopy } from '../../src/model/shard_rules.js';
 import { lockTag, waiterTag } from '../../src/net/wire/client_rows.js';
 import type { Mutation } from '../../src/net/wire/kv_codec.js';
@@ -9,12 +9,13 @@ import { readExpiresAtMs } from '../../src/net/wire/row_codec.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import {
   readKeyspaceId,
+  type RowRange,
   toEncodedKey,
   ttlIndexEndSecond,
   ttlIndexRange,
   ttlKeyToDataKey,
 } from '../../src/storage/keys.js';
-import { nextStart } from '../../src/storage/packed_rows.js';
+import { pagesIn } from '../../src/storage/scan_options.js';
 import { fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeWrite } from '../shard/own_proposals.js';
@@ -96,23 +97,50 @@ export class WallFollower {
 
   /** Returns false if it must be repeated. */
   async #extendAll(stepMs: number): Promise<boolean> {
-    const { engine, replicas } = this.#options;
+    const { replicas } = this.#options;
     // The locks that are being written must reach the engine before it is searched.
     const machines = [...replicas.machines()].filter(canGrantLocks);
     const flushed = await Promise.all(machines.map((machine) => this.#write(machine, [])));
     let isComplete = !flushed.includes(false);
-    const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
-    const limits = { limit: scanRowsDefault, maxBytes: scanBytesMax, valueBytesMax: 0, reverse: false };
-    for (let next: Buffer | null = start; next !== null && !this.#isStopped;) {
-      const page = await engine.scan({ start: next, end, ...limits });
-      for (const [machine, keys] of this.#selectLocks(page.rows.map(({ key }) => ttlKeyToDataKey(key)))) {
+    for await (const candidates of this.#findCandidates()) {
+      for (const [machine, keys] of this.#selectLocks(candidates)) {
         for (let at = 0; at < keys.length; at += extendedLocksPerWriteMax) {
           if (!(await this.#extend(machine, keys.slice(at, at + extendedLocksPerWriteMax), stepMs))) isComplete = false;
         }
       }
-      next = nextStart(page);
+      if (this.#isStopped) break;
     }
     return isComplete;
+  }
+
+  /** Yields pages of keys that include all locks. If the TTL index is corrupt, it searches the shards. */
+  async *#findCandidates(): AsyncGenerator<Buffer[], void> {
+    const { replicas } = this.#options;
+    try {
+      for await (const keys of this.#scanKeys(ttlIndexRange(0, ttlIndexEndSecond))) yield keys.map(ttlKeyToDataKey);
+      return;
+    } catch (error) {
+      if (!isCorruptionError(error)) throw error;
+    }
+    const lockKeys = { startKey: Buffer.of(lockTag), endKey: Buffer.of(waiterTag + 1) };
+    // The ranges are fixed first, so that a split during the search hides no lock.
+    const searches = [...replicas.machines()].filter(canGrantLocks).map((machine) => {
+      const { shardKeys } = machine;
+      return { machine, range: shardKeys.hashed ? shardKeys : shardKeys.scanRange(lockKeys) };
+    });
+    for (const { machine, range } of searches) {
+      try {
+        if (isBelow(range.start, range.end)) yield* this.#scanKeys(range);
+      } catch (error) {
+        if (isCorruptionError(error)) replicas.markDamaged(machine);
+        throw error;
+      }
+    }
+  }
+
+  async *#scanKeys({ start, end }: RowRange): AsyncGenerator<Buffer[], void> {
+    const scan = { start, end, limit: scanRowsDefault, maxBytes: scanBytesMax, valueBytesMax: 0 };
+    for await (const { rows } of pagesIn(this.#options.engine, scan)) yield rows.map(({ key }) => key);
   }
 
   /** Returns the keys of locks and of their waiters, by shard. */

@@ -2,22 +2,24 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import { PeriodicTask } from '../../src/base/periodic_task.js';
 import { sleep } from '../../src/base/runtime.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
-import type { EngineBatch } from '../../src/storage/engine.js';
+import { type EngineBatch, isCorruptionError } from '../../src/storage/engine.js';
 import {
   ttlKeyToDataKey,
   toEncodedKey,
+  ttlIndexKey,
   ttlIndexRange,
   readKeyspaceId,
   ttlIndexEndSecond,
   ttlKeyToSecond,
 } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
+import { pagesIn } from '../../src/storage/scan_options.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import { prefetchKeysMax } from '../../src/consensus/host/limits.js';
 import type { Overlay } from '../../src/consensus/host/turn/apply_pass.js';
 import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
-import { readExpiresAtMs, isExpired } from '../../src/net/wire/row_codec.js';
+import { readExpiresAtMs, isExpired, mayExpire, rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
 import {
   expiryCatchUpFactor,
   expiryCatchUpRowsMax,
@@ -38,7 +40,10 @@ import { expirySecond } from './ttl_index.js';
 import { mayRemoveExpired } from '../transactions/visibility.js';
 
 interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
-  readonly replicas: Pick<Replicas, 'engine' | 'ttlIndex' | 'ranges' | 'machine' | 'machines' | 'group'>;
+  readonly replicas: Pick<
+    Replicas,
+    'engine' | 'ttlIndex' | 'ranges' | 'machine' | 'machines' | 'group' | 'reportCorruption'
+  >;
 }
 
 /** A TTL index row that is due. */
@@ -86,11 +91,16 @@ export class ExpirySweeper {
       const nowSecond = this.#nowSecond();
       if (from > nowSecond) return;
       replicas.ttlIndex.earliestSecond = Infinity;
-      await this.#sweep(from, nowSecond).catch((error: unknown) => {
+      const retry = (error: unknown): boolean => {
         replicas.ttlIndex.scanFrom(from);
-        if (!this.#isStopped) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
-      });
+        const isCorrupt = isCorruptionError(error);
+        const remedy = isCorrupt ? 'if this repeats, restart the store to rebuild its TTL index' : undefined;
+        if (!this.#isStopped) logger.warn({ err: error, remedy }, 'cannot remove expired entries; retrying');
+        return isCorrupt;
+      };
+      const isCorrupt = await this.#sweep(from, nowSecond).then(() => false, retry);
       replicas.ttlIndex.writtenRowsMax = Infinity;
+      if (isCorrupt) await this.#sweepWithoutIndex(nowSecond).catch(retry);
     });
   }
 
@@ -141,6 +151,36 @@ export class ExpirySweeper {
     }
   }
 
+  /**
+   * Searches the shards themselves after a round has hit corruption, because watches and the waiters of locks
+   * learn of an expiry only from the sweeper. If an entry is corrupt, this also finds its replica.
+   */
+  async #sweepWithoutIndex(nowSecond: number): Promise<void> {
+    const { replicas } = this.#options;
+    for (const machine of [...replicas.machines()]) {
+      if (this.#isStopped || machine.phase !== 'normal' || !machine.mayExpire || machine.isDamaged) continue;
+      await this.#sweepShard(machine, nowSecond).catch((error: unknown) => {
+        if (!isCorruptionError(error)) throw error;
+        replicas.reportCorruption(machine.shardId, machine.replicaId);
+      });
+    }
+  }
+
+  async #sweepShard({ shardKeys: { start, end } }: ShardStateMachine, nowSecond: number): Promise<void> {
+    const { runtime, replicas } = this.#options;
+    const limits = { limit: expiryPageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeaderBytesMax };
+    for await (const { rows } of pagesIn(replicas.engine, { start, end, ...limits })) {
+      const due = rows.flatMap(({ key, value }) => {
+        const second = mayExpire(value) ? expirySecond(readExpiresAtMs(value)) : Infinity;
+        return second <= nowSecond ? [{ indexKey: ttlIndexKey(second, key), second, key, name: toMapKey(key) }] : [];
+      });
+      await this.#advanceClocks(due);
+      await this.#processDue(due);
+      await sleep(runtime, expiryPauseMs);
+      if (this.#isStopped) return;
+    }
+  }
+
   /** Writes that were in flight may have exceeded the last allowance, and the next one repays that. */
   #throttle(isFarBehind: boolean, processedRows: number): void {
     const { ttlIndex } = this.#options.replicas;
@@ -167,15 +207,18 @@ export class ExpirySweeper {
   async #processDue(due: readonly DueEntry[]): Promise<boolean> {
     const { replicas } = this.#options;
     const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
+    // The rows of a quarantined replica are not read, because they may be corrupt.
+    const readable: Buffer[] = [];
     for (const { key, name } of due) {
       const machine = this.#findMachine(key);
       if (machine === undefined) continue;
+      readable.push(key);
       const keys = unchanged.get(machine) ?? new UnchangedKeys(machine);
       unchanged.set(machine, keys);
       keys.add(name);
     }
     try {
-      const rows = await this.#readHeads(due.map(({ key }) => key));
+      const rows = await this.#readHeads(readable);
       const batch = replicas.engine.newBatch();
       batch.keep = false;
       for (const one of due) {

@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
-import { dataRange, sessionRange } from '../../src/storage/keys.js';
+import { dataKey, dataRange, sessionRange } from '../../src/storage/keys.js';
 import { assertMatch } from '../support/assertions.js';
 import { set, swap } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
@@ -98,6 +98,23 @@ t.test('corruption found while choosing a split key quarantines the replica with
   t.strictSame(world.quarantinedOn(leader), [10 + leader]);
   await world.close();
 });
+
+for (const storeIds of [[1], [1, 2, 3]]) {
+  t.test(`a corrupt row that expires on 1 of ${storeIds.length} stores does not stop the sweeper`, async (t) => {
+    const world = await StoreWorld.start(storeIds.length);
+    const border = Buffer.from('m');
+    await world.create(world.shard(1, storeIds, { endKey: border }), world.shard(2, storeIds, { startKey: border }));
+    const expiring = { kind: 'set', value: border, expireInMs: 10_000 } as const;
+    await world.write(await world.leaderOf(1), [{ ...expiring, key: Buffer.from('a') }]);
+    await world.write(await world.leaderOf(2), [{ ...expiring, key: Buffer.from('n') }], {}, { shardId: 2 });
+    await corruptRowsOn(world, 1);
+    await world.clock.advance(13_000);
+    const { replicas } = world.store(1).store;
+    t.equal(replicas.quarantinedCount, 1, 'the damage is reported');
+    t.strictSame(await world.clock.resolve(replicas.engine.getMany([dataKey(1, Buffer.from('n'))])), [null]);
+    await world.close();
+  });
+}
 
 t.test('a replica between two ranges of lost rows keeps serving', async (t) => {
   const world = await twoShards();

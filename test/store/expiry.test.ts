@@ -253,6 +253,19 @@ t.test('a store that cannot remove entries as fast as they arrive rejects only w
   await world.close();
 });
 
+t.test('entries expire while the TTL index is corrupt', async (t) => {
+  const world = await StoreWorld.start(1);
+  await world.create(world.shard(1, [1]));
+  await world.write(await world.leaderOf(1), [setFor('a', 2_000), setFor('b', 6_000), set('c', 'v')]);
+  const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
+  world.store(1).engine.corrupt(must(keysOn(world, 1, start, end)[0], 'an index row'));
+  for (const left of ['bc', 'c']) {
+    await world.clock.advance(4_500);
+    t.strictSame(rows(world), [left]);
+  }
+  await world.close();
+});
+
 t.test('a store that lost its TTL index to corruption rebuilds it', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 20_000), set('b', 'v')]);

@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { connect, type Kv } from '../../../src/client/index.js';
 import { EngineError } from '../../../src/storage/engine.js';
+import { ttlIndexRange } from '../../../src/storage/keys.js';
 import { SimWorld } from '../../client/support/sim_world.js';
 import { assertRejects } from '../../support/assertions.js';
 
@@ -38,6 +39,17 @@ for (const keyspace of [{}, { shards: 2 }]) {
       t.equal(held.signal.aborted, false);
       await must(await rival.lock('abandoned', { wait: false }), 'the expired lock').release();
     }
+  });
+
+  await world.test(t, 'locks are extended although the TTL index is corrupt', async (t, kv) => {
+    const machine = must(world.cluster.stores[0], 'the store');
+    (await kv.lock('unindexed')).lease.abandon();
+    await kv.set('old', 1, { expireIn: 120_000 });
+    machine.engine.corrupt(ttlIndexRange(0, 1).start);
+    machine.setClockError(4 * hourMs);
+    await kv.set('new', 1, { expireIn: 120_000 });
+    t.equal(await has(kv, 'old'), false, 'the clock has stepped');
+    t.equal((await kv.lock('unindexed', { wait: false })) === null, true, 'the lock has no second holder');
   });
 }
 
