@@ -100,6 +100,14 @@ t.test('the tour works with one replica and a hash keyspace, and then suggests n
   t.equal(await stop(), 0);
 });
 
+t.test('the report of elections names no stopped store as a leader', async (t) => {
+  const command = [process.execPath, 'bin/skerry.js', 'playground', '--stores', '1'];
+  const { text, waitFor } = await startTour(t, packageRoot, command);
+  for (const pid of pidsIn(text).slice(1)) process.kill(pid, 'SIGKILL');
+  const report = (await waitFor(/RESULT\n(.+\n){6}/)).slice(text.length);
+  t.equal(report.match(/ - .* has no leader/g)?.length, 6, report);
+});
+
 const obstacle = findNodeObstacle();
 const noDevEngine = obstacle !== null && `THE DEVELOPMENT ENGINE IS NOT TESTED: ${obstacle}`;
 

@@ -19,6 +19,11 @@ export async function reportElections(
 ): Promise<never> {
   const poll = (): Promise<ShardView[]> => sleep(leaderPollMs, admin, { signal }).then(readShards);
   const watched = new Set(stores);
+  // Placement keeps naming a stopped store as the leader until another one reports.
+  const forgetStopped = (shard: ShardView): ShardView =>
+    stores.some(({ running, ready }) => !running && ready.storeId === shard.leaderStoreId)
+      ? { ...shard, leaderStoreId: 0 }
+      : shard;
   for (let before = shards; ;) {
     let after = await poll();
     for (const store of [...watched].filter(({ running }) => !running)) {
@@ -26,15 +31,16 @@ export async function reportElections(
       const storeId = store.ready.storeId ?? 0;
       await write(`\nStore ${storeId} has stopped.\n`);
       const deadlineMs = performance.now() + electionWaitMsMax;
-      while (after.some((shard) => lacksLeader(shard, storeId)) && performance.now() < deadlineMs) after = await poll();
-      await write(formatElections(storeId, before, after));
+      while (after.map(forgetStopped).some(lacksLeader) && performance.now() < deadlineMs) after = await poll();
+      await write(formatElections(storeId, before, after.map(forgetStopped)));
     }
-    before = after;
+    // A store that stopped during a report is compared with the same earlier leaders.
+    if ([...watched].every(({ running }) => running)) before = after;
   }
 }
 
-function lacksLeader({ leaderStoreId }: ShardView, stoppedId: number): boolean {
-  return leaderStoreId === 0 || leaderStoreId === stoppedId;
+function lacksLeader({ leaderStoreId }: ShardView): boolean {
+  return leaderStoreId === 0;
 }
 
 /** Compares the leaders from before a store stopped with the present ones. */
@@ -42,7 +48,7 @@ function formatElections(stoppedId: number, before: readonly ShardView[], after:
   const leaders = new Map(before.map(({ shardId, leaderStoreId }) => [shardId, leaderStoreId]));
   const wasLed = ({ shardId }: ShardView): boolean => leaders.get(shardId) === stoppedId;
   const describe = (shard: ShardView): string => {
-    if (lacksLeader(shard, stoppedId)) return 'has no leader: see skerry cluster health';
+    if (lacksLeader(shard)) return 'has no leader: see skerry cluster health';
     if (wasLed(shard)) return 'elected a new leader';
     return leaders.get(shard.shardId) === shard.leaderStoreId ? 'kept its leader' : 'changed for another reason';
   };
