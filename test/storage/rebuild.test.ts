@@ -85,3 +85,40 @@ t.test('a rebuild keeps the rows between corrupt places', async (t) => {
   );
   t.strictSame(coversLost, [true], 'above the limit, the whole gap is reported');
 });
+
+t.test('a gap among deleted rows covers only the kinds of rows in the corrupt block', async (t) => {
+  const { binding } = await loadTestedBinding();
+  const open = (path: string) => binding.open({ path, compression: false });
+  const deleted = Array.from({ length: 100 }, (_, i) => Buffer.from(`e${100 + i}`));
+  const others = [Buffer.from('d1'), Buffer.from('m1')];
+  for (const [victim, kinds] of Object.entries({ e150: 'e', d1: 'de', m1: 'em' })) {
+    const path = join(testDirectory(t, { engine: {} }), 'engine');
+    let db = await open(path);
+    const puts = db.newBatch();
+    // These rows fill the first block, without which `harper` cannot open a database.
+    for (let i = 0; i < 5; i++) puts.put(Buffer.from(`c${i}`), Buffer.alloc(1_000));
+    for (const key of [...deleted, ...others]) puts.put(key, Buffer.alloc(1_000, key));
+    puts.write(true);
+    await db.close();
+    db = await open(path);
+    const table = join(
+      path,
+      must(
+        fs.readdirSync(path).find((name) => name.endsWith('.sst')),
+        'a table file',
+      ),
+    );
+    const deletes = db.newBatch();
+    for (const key of deleted) deletes.delete(key);
+    deletes.write(true);
+    await db.close();
+    const content = fs.readFileSync(table);
+    content.write('corruption', content.indexOf(victim.repeat(10)));
+    fs.writeFileSync(table, content);
+    markCorrupt(path);
+    await rebuildIfCorrupt(path, open);
+    const lost = must(readLostRows(path), 'a record');
+    const hasLost = (kind: string): boolean => isLost({ start: Buffer.from(kind), end: Buffer.from(`${kind}~`) }, lost);
+    t.equal(['d', 'e', 'm'].filter(hasLost).join(''), kinds);
+  }
+});

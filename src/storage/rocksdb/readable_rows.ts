@@ -9,7 +9,7 @@ import { type Database, toErrorCode } from './rocksdb_binding.js';
  * A cursor cannot pass a corrupt block, so a range is copied forwards from its start and backwards from its
  * end. The gap that remains may have intact rows between several corrupt blocks. The bindings do not reveal
  * where a block ends, so such a row is found by probing, and the ranges on both sides are copied in the same
- * way. A gap in which no probe succeeds is returned as a whole.
+ * way. A gap in which no probe succeeds is returned, without the intact kinds of rows at its ends.
  */
 export function copyReadableRows(from: Database, to: Database, probesMax = rebuildProbesMax): RowRange[] {
   let probes = 0;
@@ -30,10 +30,21 @@ export function copyReadableRows(from: Database, to: Database, probesMax = rebui
     const end = copyRows(from, to, { start, end: range.end }, true);
     if (end === null) continue;
     const key = findReadableKey({ start, end });
-    if (key === null) unreadable.push({ start, end });
+    if (key === null) unreadable.push(trimGap({ start, end }, (part) => copyRows(from, to, part, false) !== null));
     else ranges.push({ start, end: key }, { start: key, end });
   }
   return unreadable;
+}
+
+/**
+ * Removes the kinds of rows (keys.ts) that read without an error from both ends of a gap. A gap reaches to
+ * the nearest live rows, so one among the deleted rows of the TTL index would also condemn intact shards.
+ */
+function trimGap(gap: RowRange, isCorrupt: (part: RowRange) => boolean): RowRange {
+  const kinds = Array.from({ length: 0x100 }, (_, byte) => Buffer.of(byte));
+  const borders = kinds.filter((key) => gap.start.compare(key) < 0 && key.compare(gap.end) < 0);
+  const parts = [gap.start, ...borders].map((start, at) => ({ start, end: borders[at] ?? gap.end }));
+  return { start: (parts.find(isCorrupt) ?? gap).start, end: (parts.findLast(isCorrupt) ?? gap).end };
 }
 
 /** Yields the keys inside a range that consist of a prefix of a bound and one more byte, shortest first. */
