@@ -141,14 +141,18 @@ export function placementService(member: PlacementMember): PlacementServer {
 
 /** The first lookup of the default keyspace creates it. */
 function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspace'] {
+  // A restore reserves the names of its keyspaces before it creates them.
+  const isReserved = (name: string): boolean => isBeingRestored(member.state.metadata, { name, keyspaceId: 0 });
   const getKeyspace = local(member, PlacementService.getKeyspace, async ({ name, isRestore = false }, ctx) => {
     const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
     const keyspace = await findUpToDate(ctx, () => {
       const found = find();
       return found === undefined || isRestore || !isBeingRestored(member.state.metadata, found) ? found : undefined;
     });
-    if (keyspace === undefined)
-      throw new TypedFailure(find() === undefined ? keyspaceNotFound(name, 0) : keyspaceRestoring(name));
+    if (keyspace === undefined) {
+      const isHidden = find() !== undefined || (!isRestore && isReserved(name));
+      throw new TypedFailure(isHidden ? keyspaceRestoring(name) : keyspaceNotFound(name, 0));
+    }
     return { keyspace: keyspaceToWire(keyspace) };
   });
   const getDefaultKeyspace = atLeader(member, PlacementService.getKeyspace, async (_request, ctx) => ({
@@ -156,7 +160,7 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
   }));
   return (call, callback) => {
     const isFirstUse = call.request.name === defaultKeyspaceName && !member.state.metaRecord.hadDefaultKeyspace;
-    (isFirstUse ? getDefaultKeyspace : getKeyspace)(call, callback);
+    (isFirstUse && !isReserved(defaultKeyspaceName) ? getDefaultKeyspace : getKeyspace)(call, callback);
   };
 }
 

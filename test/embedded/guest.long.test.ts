@@ -305,7 +305,7 @@ t.test('a restore creates a missing database only after it has checked the backu
 
 t.test('no keyspace of a failed restore opens, even if the restore had not begun it', async (t) => {
   const [source, backup, damaged, restored] = [newPath(t), newPath(t), newPath(t), newPath(t)];
-  const keyspaces = ['books', 'users'];
+  const keyspaces = ['books', 'default', 'users'];
   for (const keyspace of keyspaces) {
     await using kv = await open(source, { keyspace });
     await kv.set('key', keyspace);
