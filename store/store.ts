@@ -202,6 +202,10 @@ export class Store {
     });
   }
 
+  get acceptsRestore(): boolean {
+    return this.#parts.ancestry.acceptsRestore;
+  }
+
   get clusterVersion(): ClusterVersion {
     return this.#parts.clusterVersion.current;
   }

@@ -87,6 +87,7 @@ async function describe(
     memberList: store.addresses.memberList,
     connected: store.session.connected,
     catalog: catalog ?? undefined,
+    acceptsRestore: store.acceptsRestore,
   };
 }
 

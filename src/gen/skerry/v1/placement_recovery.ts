@@ -33,6 +33,8 @@ export interface DescribeStoreResponse {
   connected: boolean;
   /** Absent if it was not requested, or if the store has no complete catalog. */
   catalog: CatalogUpdate | undefined;
+  /** True if the store runs with the setting accept_restore. Placement decides by the names of restores. */
+  acceptsRestore?: boolean | undefined;
 }
 
 /** ListReplicasRequest asks for the replicas of shards with higher ids than after_shard_id. */
@@ -123,6 +125,7 @@ function createBaseDescribeStoreResponse(): DescribeStoreResponse {
     memberList: undefined,
     connected: false,
     catalog: undefined,
+    acceptsRestore: undefined,
   };
 }
 
@@ -145,6 +148,9 @@ export const DescribeStoreResponse: MessageFns<DescribeStoreResponse> = {
     }
     if (message.catalog !== undefined) {
       CatalogUpdate.encode(message.catalog, writer.uint32(50).fork()).join();
+    }
+    if (message.acceptsRestore !== undefined) {
+      writer.uint32(56).bool(message.acceptsRestore);
     }
     return writer;
   },
@@ -210,6 +216,14 @@ export const DescribeStoreResponse: MessageFns<DescribeStoreResponse> = {
             message.catalog = CatalogUpdate.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.acceptsRestore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -241,6 +255,7 @@ export const DescribeStoreResponse: MessageFns<DescribeStoreResponse> = {
     message.connected = object.connected ?? false;
     message.catalog =
       object.catalog !== undefined && object.catalog !== null ? CatalogUpdate.fromPartial(object.catalog) : undefined;
+    message.acceptsRestore = object.acceptsRestore ?? undefined;
     return message;
   },
 };
