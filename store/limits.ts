@@ -329,6 +329,8 @@ export const checksumPageBytesMax = 256 * 1024;
 export const checksumReportsMax = 256;
 /** Merged shards that a shard remembers. Above this, the oldest are forgotten. */
 export const mergedShardsMax = 16;
+/** Descriptors of the latest merges on a store, two for each. Above this, the oldest are dropped. */
+export const mergeEvidenceMax = 256;
 /**
  * How long a merge waits for all source replicas to receive the last entry before it aborts, in milliseconds.
  */

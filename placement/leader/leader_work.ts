@@ -3,12 +3,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import type { Schedule } from '../../src/gen/skerry/v1/admin.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type {
-  HeldReplica,
-  ReplicaQueries,
-  StoreReport,
-  StoreSessionRequest,
-} from '../../src/gen/skerry/v1/placement.js';
+import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import type { Audit } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
@@ -37,7 +32,6 @@ import { KeyspaceDrops } from './keyspace_drops.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
 import { LeaderTasks } from './leader_tasks.js';
 import { LogQueue } from './log_queue.js';
-import { uncoversMergedKeys } from './merge_verdicts.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import { DirectCommands } from '../operators/direct_commands.js';
@@ -171,7 +165,6 @@ export class LeaderWork {
       itemsPerCommandMax: shardsPerCommandMax,
       // A dropped descriptor is reported again when its store opens its next session.
       backlogMax: descriptorBacklogMax,
-      mustWait: (shard) => uncoversMergedKeys(state(), shard),
       // No change of the state removes the status that a late report has created.
       applied: (shard) => {
         if (!this.#closed && this.view.state.wasMergedOrDropped(shard)) this.view.forgetShard(shard.shardId);
@@ -308,7 +301,7 @@ export class LeaderWork {
     for (const checksum of frame.checksums) this.scrubber.checksumReported(storeId, checksum);
     for (const survey of frame.surveys) this.surveys.onSurveyResult(storeId, survey);
     if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
-    if (frame.replicaQueries !== undefined) this.#judgeReplicas(storeId, frame.replicaQueries);
+    if (frame.replicaQueries !== undefined) this.#judgeReplicas(storeId, frame.replicaQueries.replicas);
     this.#descriptors.flush();
     this.#journal.flush();
   }
@@ -484,13 +477,10 @@ export class LeaderWork {
     });
   }
 
-  #judgeReplicas(storeId: number, { replicas, mergingShardIds }: ReplicaQueries): void {
+  #judgeReplicas(storeId: number, replicas: readonly HeldReplica[]): void {
     this.#options.catchUp(leaderWaitMs).then(
       (isCurrent) => {
-        if (!isCurrent || this.#closed) return;
-        this.#replicaJudge.judge(storeId, replicas);
-        for (const value of this.#replicaJudge.judgeMerges(mergingShardIds))
-          this.#directCommands.send(storeId, { $case: 'cancelMerge', value });
+        if (isCurrent && !this.#closed) this.#replicaJudge.judge(storeId, replicas);
       },
       (error: unknown) => this.#onFailure(error, 'could not respond to queries about replicas'),
     );

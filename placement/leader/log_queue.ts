@@ -8,8 +8,6 @@ export interface LogQueueOptions<Item> {
   readonly backlogMax: number;
   /** Whether an item may be dropped. By default, every item may. */
   readonly mayBeDropped?: (item: Item) => boolean;
-  /** While this returns true, the item stays queued. Every flush() asks again. */
-  readonly mustWait?: (item: Item) => boolean;
   /** Called for each item of a command once that is applied. */
   readonly applied?: (item: Item) => void;
   /** Called when a command was not committed. The next flush() retries it. */
@@ -71,12 +69,10 @@ export class LogQueue<Item> {
   }
 
   async #sendAll(): Promise<void> {
-    const { propose, toCommand, itemsPerCommandMax, mustWait, applied } = this.#options;
+    const { propose, toCommand, itemsPerCommandMax, applied } = this.#options;
     while (this.#waiting.size > 0 && !this.#closed) {
       const sent: [number, Item][] = [];
-      for (const entry of this.#waiting)
-        if (mustWait?.(entry[1]) !== true && sent.push(entry) === itemsPerCommandMax) break;
-      if (sent.length === 0) return;
+      for (const entry of this.#waiting) if (sent.push(entry) === itemsPerCommandMax) break;
       await propose(toCommand(sent.map(([, item]) => item)));
       for (const [id, item] of sent) {
         if (this.#waiting.get(id) === item) this.#waiting.delete(id);

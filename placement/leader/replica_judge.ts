@@ -1,8 +1,7 @@
-import type { CancelMerge, HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
 import { replicaQueriesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { isMergeAborted } from './merge_verdicts.js';
 
 interface ReplicaJudgeOptions {
   readonly view: ClusterView;
@@ -41,16 +40,6 @@ export class ReplicaJudge {
     }
     if (unknown.length > 0) this.#unknown.set(storeId, unknown.slice(-replicaQueriesMax));
     if (verdicts.members.length + verdicts.removed.length > 0) send(storeId, verdicts);
-  }
-
-  /** Returns the commands that roll back those of these merge sources whose merges were aborted. */
-  judgeMerges(shardIds: readonly number[]): CancelMerge[] {
-    const { state } = this.#options.view;
-    return shardIds
-      .slice(0, replicaQueriesMax)
-      .flatMap((shardId) => state.shards.get(shardId) ?? [])
-      .filter((source) => isMergeAborted(state, source, (shardId) => this.#isCurrent(shardId)))
-      .map(({ shardId, epoch }) => ({ shardId, epoch, isAborted: true }));
   }
 
   /** Responds to the queries about unknown shards, with one pass over the shards for all stores. */

@@ -349,8 +349,7 @@ function mergeShards(
   if (successor === undefined) return wait(`shard ${targetShardId} has no leader`);
   const combined = view.findLeader(shard.shardId)?.leaderStoreId === targetLeaderStoreId;
   if (!combined) return checkStoresPresent([successor.storeId], view) ?? transferTo(shard, successor);
-  const value = { shardId: shard.shardId, epoch: shard.epoch, targetShardId, targetEpoch: target.epoch };
-  return send({ $case: 'mergeShard', value });
+  return send({ $case: 'mergeShard', value: { shardId: shard.shardId, epoch: shard.epoch, targetShardId } });
 }
 
 /** Returns why two shards cannot be merged in their current state, or null if they can. */

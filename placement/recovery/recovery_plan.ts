@@ -86,7 +86,7 @@ export function planRecovery(facts: RecoveryInput): RecoveryPlan {
       continue;
     }
     const { shardId, keyspaceId } = outcome.shard;
-    const other = findOverlappingShard(facts, outcome.shard, chosen);
+    const other = findOverlappingShard(state, outcome.shard, chosen);
     if (other === null) recoveries.push(outcome);
     else unrecoverable.push({ shardId, keyspaceId, reason: `its key range overlaps that of shard ${other}` });
   }
@@ -207,8 +207,8 @@ function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
 
 /** Returns the id of another shard whose range would overlap this one after the recovery, or null. */
 function findOverlappingShard(
-  { state, hasLiveLeader }: RecoveryInput,
-  { shardId, keyspaceId, startKey, endKey, epoch }: ShardRecord,
+  state: ClusterState,
+  { shardId, keyspaceId, startKey, endKey }: ShardRecord,
   chosen: ReadonlyMap<number, ShardRecovery>,
 ): number | null {
   const overlaps = (other: ShardRecord): boolean =>
@@ -216,9 +216,6 @@ function findOverlappingShard(
     other.keyspaceId === keyspaceId &&
     rangesOverlap(startKey, endKey, other.startKey, other.endKey);
   for (const known of state.shards.in(keyspaceId, startKey, endKey)) {
-    // The record of a split's left half may be waiting for this right half (../leader/merge_verdicts.ts).
-    const isParent = known.epoch.version < epoch.version && Buffer.compare(known.startKey, startKey) < 0;
-    if (isParent && state.shards.get(shardId) === undefined && hasLiveLeader(known.shardId)) continue;
     if (overlaps(chosen.get(known.shardId)?.shard ?? known)) return known.shardId;
   }
   for (const { shard } of chosen.values()) {

@@ -106,9 +106,6 @@ export const ticketVersion = 11;
 /** The first version in which the writes of a run can have different keys. */
 export const chainedRunVersion = 11;
 
-/** The first version in which all servers follow the rules by which placement can prove a merge aborted. */
-export const mergeVerdictVersion = 11;
-
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

@@ -168,15 +168,12 @@ export class CommandExecutor {
   }
 
   /** Starts a merge. merge_driver.ts completes it. */
-  async #mergeShard(leader: LeaderReplica, request: MergeShard): Promise<TypedError | null> {
-    const { shardId, epoch, targetShardId, targetEpoch } = request;
+  async #mergeShard(leader: LeaderReplica, { shardId, epoch, targetShardId }: MergeShard): Promise<TypedError | null> {
     const { machine, group } = leader;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
     const target = this.#replicas.machine(targetShardId);
     if (target?.phase !== 'normal')
       return failedPrecondition('MERGE_NO_TARGET', `this store has no shard ${targetShardId}`);
-    // This merge may shorten the target's list of merged shards, so placement must have seen that list.
-    if (targetEpoch !== undefined && !sameEpoch(target.shard.epoch, targetEpoch)) return epochNotMatch([target.shard]);
     const rejection = findMergeRejection(machine.shard, target.shard);
     if (rejection !== null)
       return failedPrecondition(
@@ -197,8 +194,7 @@ export class CommandExecutor {
   }
 
   /** Aborts a merge as described in merge_rules.ts (INV-46). merge_driver.ts aborts one that has started. */
-  async #cancelMerge(leader: LeaderReplica, { epoch, isAborted }: CancelMerge): Promise<TypedError | null> {
-    if (isAborted === true) return proposeCommand(leader, { $case: 'rollbackMerge', value: { epoch } });
+  async #cancelMerge(leader: LeaderReplica, { epoch }: CancelMerge): Promise<TypedError | null> {
     const { machine } = leader;
     const { version } = getEpoch(machine.shard);
     const requestedVersion = epoch?.version ?? 0;

@@ -138,9 +138,9 @@ export class PlacementSession {
     for (const survey of parts) this.#send({ surveys: [survey] });
   }
 
-  /** Asks placement about replicas and merges. The caller repeats a query that gets no verdict. */
-  queryReplicas(replicas: HeldReplica[], mergingShardIds: number[]): void {
-    if (replicas.length + mergingShardIds.length > 0) this.#send({ replicaQueries: { replicas, mergingShardIds } });
+  /** Asks placement about replicas. The caller repeats a query that gets no verdict. */
+  queryReplicas(replicas: HeldReplica[]): void {
+    if (replicas.length > 0) this.#send({ replicaQueries: { replicas } });
   }
 
   stop(): void {

@@ -5,7 +5,7 @@ import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
 import { chooseTransferTarget, type Group } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
-import { mergeTargetMissingMs, mergeRollbackAfterMs, queriedReplicasMax } from '../limits.js';
+import { mergeTargetMissingMs, mergeRollbackAfterMs } from '../limits.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { Replicas } from './replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -21,7 +21,7 @@ import type { StoreParts } from '../store_parts.js';
  *                                                    the target's leadership
  *   every replica of the source has its last entry   propose CommitMerge to the target
  *   the merge timed out or placement cancelled it    propose ForbidMerge to the target
- *   no local descriptor shows the outcome            ask placement, and transfer the source's leadership
+ *   this store has no replica of the target          transfer the source's leadership
  *
  * Only the target's log can abort a merge. If the target has no quorum, the source therefore waits until the
  * quorum returns or the target undergoes unsafe recovery (replica_recovery.ts). A cancellation is known only
@@ -76,16 +76,6 @@ export class MergeDriver {
     }
   }
 
-  /** Returns the sources that this store leads, and whose outcomes no local descriptor shows. */
-  listUndecided(): number[] {
-    const undecided = [...this.#watched].flatMap(([shardId, { machine }]) => {
-      const into = machine.shard.merge?.into;
-      const outcome = into && this.#options.replicas.merges.findOutcome(shardId, into);
-      return outcome === 'forgotten' || outcome === 'unseen' ? shardId : [];
-    });
-    return undecided.slice(0, queriedReplicasMax);
-  }
-
   #watch(machine: ShardStateMachine, { index }: MergingInto): Watched {
     const known = this.#watched.get(machine.shardId);
     if (known?.machine === machine && known.index === index) return known;
@@ -112,7 +102,7 @@ export class MergeDriver {
         this.#push(source, into, group);
         return;
       case 'unseen':
-      // Either this replica is about to be destroyed, or only another server knows the outcome of the merge.
+      // Either this replica is about to be destroyed, or only another store knows the outcome of the merge.
       case 'merged':
       case 'forgotten':
         if (this.#ageMs(source) > mergeTargetMissingMs)
@@ -144,10 +134,14 @@ export class MergeDriver {
     }
     if (!sameEpoch(target.shard.epoch, into.epoch)) return;
     const isCancelled = source.cancelledSinceMs !== null;
-    if (!isCancelled && machine.shard.replicas.every(hasLastEntry)) {
+    const isReplicated = machine.shard.replicas.every(hasLastEntry);
+    if (!isCancelled && isReplicated && !replicas.merges.wouldHideOutcome(machine.shard, target.shard)) {
       this.#propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
     } else if (isCancelled || this.#ageMs(source) > mergeRollbackAfterMs) {
-      const reason = isCancelled ? 'placement cancelled it' : 'some replicas did not receive its last entry in time';
+      const obstacle = isReplicated
+        ? 'another merge of these shards is unfinished'
+        : 'some replicas did not receive its last entry in time';
+      const reason = isCancelled ? 'placement cancelled it' : obstacle;
       this.#options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'aborting a merge');
       this.#propose(source, targetGroup, { $case: 'forbidMerge', value: { epoch: into.epoch } });
     }

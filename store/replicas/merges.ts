@@ -4,7 +4,8 @@ import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Engine } from '../../src/storage/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/consensus/host/host.js';
-import { findMergeOutcome, hasMerged, mergedShards } from '../shard/merge_rules.js';
+import { mergeEvidenceMax } from '../limits.js';
+import { commitMerge, findMergeOutcome, hasMerged, mergedShards, withOwnMerges } from '../shard/merge_rules.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { MergeHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -38,6 +39,11 @@ export class Merges implements MergeHost<ShardStateMachine> {
   readonly #waiting = new Set<number>();
   /** Replicas whose shards were merged according to placement. A descriptor lists only the latest merges. */
   readonly #mergedAway = new Set<ShardStateMachine>();
+  /**
+   * The sources and targets of the latest merges, before their lists of merges were joined and shortened.
+   * wouldHideOutcome() cannot protect a source whose PrepareMerge the committing store has not applied.
+   */
+  #evidence: readonly Shard[] = [];
 
   constructor(replicas: MergeReplicas) {
     this.#replicas = replicas;
@@ -70,7 +76,11 @@ export class Merges implements MergeHost<ShardStateMachine> {
   /** The outcome of a source's merge, as far as this store knows it. */
   findOutcome(sourceId: number, into: MergingInto): ReturnType<typeof findMergeOutcome> | 'unseen' {
     const target = this.targetDescriptor(into.shardId);
-    return target === undefined ? 'unseen' : findMergeOutcome(sourceId, into, target);
+    const outcome = target === undefined ? 'unseen' : findMergeOutcome(sourceId, into, target);
+    if (outcome !== 'forgotten' && outcome !== 'unseen') return outcome;
+    const provesAbort = (earlier: Shard): boolean =>
+      earlier.shardId === into.shardId && findMergeOutcome(sourceId, into, earlier) === 'aborted';
+    return this.#evidence.some(provesAbort) ? 'aborted' : outcome;
   }
 
   /** True while a source waits for a local target to decide the merge. Its data must not change meanwhile. */
@@ -79,6 +89,22 @@ export class Merges implements MergeHost<ShardStateMachine> {
     const into = machine?.phase === 'normal' ? machine.shard.merge?.into : undefined;
     const target = into === undefined ? undefined : this.targetDescriptor(into.shardId);
     return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
+  }
+
+  /**
+   * Whether a merge would shorten a list of merged shards that another local source still needs. That source
+   * could then never prove that its own merge was aborted.
+   */
+  wouldHideOutcome(source: Shard, target: Shard): boolean {
+    const merge = commitMerge(target, { source });
+    if (typeof merge === 'string') return false;
+    return this.sources().some(({ shardId, shard }) => {
+      const into = shard.merge?.into;
+      const before = into && this.targetDescriptor(into.shardId);
+      if (into === undefined || (before !== source && before !== target)) return false;
+      const isForgotten = (descriptor: Shard): boolean => findMergeOutcome(shardId, into, descriptor) === 'forgotten';
+      return !isForgotten(before) && isForgotten(merge.shard);
+    });
   }
 
   /** Records that a replica's shard no longer exists. Returns false if that was known. */
@@ -112,13 +138,14 @@ export class Merges implements MergeHost<ShardStateMachine> {
     return 'later';
   }
 
-  takeSource(source: Shard, into: MergingInto): ShardStateMachine {
+  takeSource(source: Shard, into: MergingInto, target: Shard): ShardStateMachine {
     const machine = this.#replicas.held(source.shardId)?.machine;
     assert(
       machine !== undefined && isPreparedFor(machine, source, into),
       `INV-46: shard ${source.shardId} stays on this store, with the same range, until it is merged into its target`,
     );
     assert(machine.applied.index >= into.index, 'INV-46: a source has applied all of its writes when it is absorbed');
+    this.#evidence = [...this.#evidence, machine.shard, withOwnMerges(target, source.shardId)].slice(-mergeEvidenceMax);
     this.#replicas.retire(machine);
     return machine;
   }

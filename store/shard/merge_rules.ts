@@ -40,9 +40,8 @@ import { mergedShardsMax } from '../limits.js';
  *    sessions and the source's tombstone. The source's log is dropped only after that batch is synced. A
  *    crash thus leaves either the merged shard, or both original shards, which are merged again from the log.
  * 4. RollbackMerge is proposed only by a store that has seen a state of the target after E that does not list
- *    the source as merged (MergeState.merged, which splits and merges inherit). If that list is too short,
- *    or the target has left the store, placement proves the abort (placement/leader/merge_verdicts.ts).
- *    An absorbed source therefore never serves again.
+ *    the source as merged (MergeState.merged, which splits and merges inherit). An absorbed source therefore
+ *    never serves again.
  * 5. A snapshot of the target taken after the merge lists the source as merged. A store that installs it
  *    drops its replica of the source in the first batch of the installation. If the list has forgotten the
  *    source, the snapshot waits until placement confirms that the source is gone (stale_replicas.ts).
@@ -57,7 +56,7 @@ import { mergedShardsMax } from '../limits.js';
  *   source's epoch.
  *
  * Placement only starts a merge. The store that leads the source then drives it (merge_driver.ts), so a
- * prepared merge normally finishes without placement. CancelMerge tells that store to abort it.
+ * prepared merge finishes without placement. Placement's CancelMerge tells that store to abort it.
  */
 export type MergeRejection = 'epoch' | 'notAligned' | 'notNeighbours' | 'merging';
 
@@ -154,6 +153,13 @@ export function findMergeOutcome(
   const mayHaveForgotten =
     merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;
   return mayHaveForgotten ? 'forgotten' : 'aborted';
+}
+
+/** Describes a target just after a merge, with all of its own merges and none that the source passes on. */
+export function withOwnMerges(target: Shard, sourceId: number): Shard {
+  const next = nextVersion(target);
+  const merged = [...mergedShards(target), { shardId: sourceId, version: getEpoch(next).version }];
+  return { ...next, merge: { into: undefined, merged } };
 }
 
 export function mergedShards(shard: Shard): readonly MergedShard[] {

@@ -39,7 +39,7 @@ export interface MergeHost<Machine> {
   /** Whether the local replica of the source has applied enough of its log for the merge. */
   readiness(source: Shard, into: MergingInto): Readiness;
   /** Retires the replica of a source that is ready, and transfers its keys to the caller. */
-  takeSource(source: Shard, into: MergingInto): Machine;
+  takeSource(source: Shard, into: MergingInto, target: Shard): Machine;
   /** Called when the batch with the merged shard and the source's tombstone is in the engine. */
   done(targetShardId: number, source: Machine): void;
   /**

@@ -486,7 +486,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const merge = commitMerge(this.#current, command);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     assert(!this.isMerging, 'INV-46: a shard that waits for its own merge absorbs no other');
-    const source = this.#host.merges.takeSource(merge.source, merge.into);
+    const source = this.#host.merges.takeSource(merge.source, merge.into, this.#current);
     const boundary =
       ctx.stamp.clusterVersion >= mergedSessionsVersion ? findBoundary(merge.source, this.#current) : null;
     this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex, boundary));

@@ -65,26 +65,6 @@ t.test('a late report of a merged shard does not count as a leader or as data of
   t.strictSame([view.status(shardId), view.leaders.size], [undefined, 1]);
 });
 
-t.test('a late report of a merged shard cannot take the place of the unreported half of a split', async (t) => {
-  const cluster = await twoShards({});
-  const [first, second] = await shardsOf(cluster);
-  const [target, source] = [must(first, 'a target'), must(second, 'a source')];
-  await cluster.call(AdminService.mergeShards, { shardId: source.shardId, targetShardId: target.shardId, wait: true });
-  const merged = must((await shardsOf(cluster))[0], 'the merged shard');
-  const report = async (shard: Shard): Promise<void> => {
-    const { storeId, replicaId } = must(shard.replicas[0], 'a replica');
-    cluster.store(storeId).send({ shards: [ShardReport.create({ shard, leaderReplicaId: replicaId, term: 9 })] });
-    await cluster.group.clock.advance(200);
-  };
-  const epoch = { confVer: 1, version: 9 };
-  const left = { ...merged, epoch, endKey: source.startKey };
-  const right = { ...merged, epoch, shardId: 9_000, startKey: source.startKey };
-  for (const shard of [left, source]) await report(shard);
-  t.strictSame(await shardsOf(cluster), [merged]);
-  await report(right);
-  t.strictSame(await shardsOf(cluster), [left, right]);
-});
-
 /**
  * Waits until the merge decision for the keyspace's first shard matches the pattern. Right after a split, an
  * operator may still be running, or a neighbour may not have reported yet.

@@ -1,7 +1,4 @@
 import t from 'tap';
-import { isMergeAborted, uncoversMergedKeys } from '../../placement/leader/merge_verdicts.js';
-import type { ShardRecord } from '../../placement/state/state_records.js';
-import { mergeVerdictVersion } from '../../src/model/cluster_version.js';
 import { ReplicaJudge } from '../../placement/leader/replica_judge.js';
 import { finish } from '../../placement/paced_work.js';
 import { must } from '../../src/base/assert.js';
@@ -49,39 +46,4 @@ t.test('a replica counts as removed only if no unreported change can have create
     fixed.state.shards.drop(must(fixed.state.shards.get(missingId), 'a shard'));
     t.strictSame(judgeAll(fixed), ['member', 'removed', 'none', 'removed', 'none'], 'half of a split is unreported');
   }
-});
-
-t.test('a merge counts as aborted only if its target has changed without taking its keys', async (t) => {
-  /** Shard 2 waits for shard 1, whose record changes or disappears. */
-  const judge = (change: Partial<ShardRecord> | null, { isCurrent = true, active = mergeVerdictVersion } = {}) => {
-    const { shards } = makeView().state;
-    const target = shards.find(1);
-    const into = { shardId: 1, epoch: target.epoch, index: 7, term: 6 };
-    shards.drop(target);
-    if (change !== null) shards.put({ ...target, ...change });
-    const source = { ...shards.find(2), merge: { into, merged: [] } };
-    return isMergeAborted({ shards, clusterVersion: { active, required: active } }, source, () => isCurrent);
-  };
-  const epoch = { confVer: 1, version: 9 };
-  t.ok(judge({ epoch }));
-  t.ok(judge({ epoch: { confVer: 2, version: 1 } }), 'the target has moved');
-  t.ok(judge({ epoch, shardId: 9 }), 'another shard has absorbed the target');
-  t.notOk(judge({}), 'the target can still commit');
-  t.notOk(judge({ epoch: { confVer: 0, version: 1 } }), 'its record is behind');
-  t.notOk(judge({ epoch, endKey: makeView().state.shards.find(2).endKey }), 'it has the keys');
-  t.notOk(judge(null), 'it has not reported');
-  t.notOk(judge({ shardId: 9 }), 'an older shard is in its place');
-  t.notOk(judge({ epoch, shardId: 9 }, { isCurrent: false }), 'an unconfirmed shard is in its place');
-  t.notOk(judge({ epoch }, { active: mergeVerdictVersion - 1 }), 'older servers may be running');
-});
-
-t.test('only the split of a merged shard waits for its right half, and not after an unsafe recovery', async (t) => {
-  const { state } = makeView();
-  const whole = state.shards.find(3);
-  const left = { ...whole, endKey: Buffer.from('m') };
-  t.notOk(uncoversMergedKeys(state, left));
-  state.shards.put({ ...whole, merge: { into: undefined, merged: [{ shardId: 9, version: 1 }] } });
-  t.strictSame([uncoversMergedKeys(state, whole), uncoversMergedKeys(state, left)], [false, true]);
-  state.stores.put({ ...state.stores.find(3), state: 'tombstone' });
-  t.notOk(uncoversMergedKeys(state, left));
 });

@@ -163,9 +163,6 @@ t.test('handles splits that only placement or only the replica knows about', asy
     '1: no usable replica is left',
     '2: its key range overlaps that of shard 1',
   ]);
-  const facts = { state: stateOf(whole), deadStoreIds: new Set([4, 5]), replicas: both };
-  const plan = planRecovery({ ...facts, hasLiveLeader: (id) => id === 1, lastKnown: () => ({ term: 0, index: 0 }) });
-  t.strictSame(summarize(plan), ['2 from store 1'], 'the record of the left half waits for the right half');
 });
 
 t.test('does not recover a shard that is being merged or that has a leader', async (t) => {

@@ -8,9 +8,8 @@ import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
-import { PlannerDriver } from '../support/planner_driver.js';
 import { StoreWorld } from '../support/store_world.js';
-import { furtherTest, rounds } from '../../support/rounds.js';
+import { rounds } from '../../support/rounds.js';
 
 const applied = { applied: true, current: null };
 
@@ -285,21 +284,15 @@ async function besideFullList() {
     const value = { shardId, epoch: descriptor(world, 1, shardId)?.epoch, targetShardId };
     world.placement.command(1, { $case: 'mergeShard', value });
   };
-  const driver = new PlannerDriver(world, 1);
-  /** Lets time pass while placement responds to the store. */
-  const run = (ms: number): Promise<void> => {
-    const endMs = world.clock.nowMs + ms;
-    return driver.until(() => world.clock.nowMs >= endMs, 'the time has passed');
-  };
-  return { world, merge, run };
+  return { world, merge };
 }
 
-t.test('a source rolls back if a concurrent merge makes its target forget the outcome', async (t) => {
-  const { world, merge, run } = await besideFullList();
+t.test('a merge does not make its target forget the outcome for another waiting source', async (t) => {
+  const { world, merge } = await besideFullList();
   for (const shardId of [3, 2]) merge(shardId);
-  await run(3 * mergeRollbackAfterMs);
+  await world.clock.advance(3 * mergeRollbackAfterMs);
   t.equal(world.store(1).store.replicas.merges.sources().length, 0, 'no source still waits');
-  merge(2);
+  merge(3);
   await world.clock.advance(1_000);
   t.strictSame([descriptor(world, 1, 1)?.startKey.length, isMerged(world, 1)], [0, true]);
   await world.close();
@@ -310,37 +303,29 @@ for (const { sourceId, targetId } of [
   { sourceId: 1, targetId: 3 },
 ]) {
   t.test(`a source of shard 1 rolls back if it is prepared after ${targetId} has absorbed ${sourceId}`, async (t) => {
-    const { world, merge, run } = await besideFullList();
+    const { world, merge } = await besideFullList();
     const value = { epoch: descriptor(world, 1, 2)?.epoch, target: descriptor(world, 1, 1) };
     merge(sourceId, targetId);
     await world.clock.until(() => descriptor(world, 1, sourceId) === undefined, 'the other merge is complete');
     const group = must(world.store(1).store.replicas.group(2), 'a group');
     await world.clock.resolve(new Promise((done) => proposeAdmin(group, { $case: 'prepareMerge', value }, done)));
-    await run(mergeRollbackAfterMs);
+    await world.clock.advance(mergeRollbackAfterMs);
     t.equal(descriptor(world, 1, 2)?.epoch?.version, 3, 'it was prepared and rolled back');
     t.strictSame(await world.write(1, [set('x', '1')], {}, { shardId: 2 }), applied);
     await world.close();
   });
 }
 
-t.test('a merge does not begin while placement has an old descriptor of its target', async (t) => {
+t.test('the merges that a store remembers abort neither a committed merge nor a later one', async (t) => {
   const { world, merge } = await besideFullList();
-  const [epoch, targetEpoch] = [3, 1].map((shardId) => descriptor(world, 1, shardId)?.epoch);
-  merge(2);
-  await world.clock.until(() => isMerged(world, 1), 'the target has changed');
-  const value = { shardId: 3, epoch, targetShardId: 1, targetEpoch };
-  const commandId = world.placement.command(1, { $case: 'mergeShard', value });
-  await world.clock.advance(500);
-  t.equal(world.placement.failures.get(commandId), 'epochNotMatch');
-  await world.close();
-});
-
-furtherTest(t, 'a late verdict on an earlier merge does not roll back the current one', async (t) => {
-  const world = await twoShards();
-  const value = { shardId: 2, epoch: descriptor(world, 1, 2)?.epoch, isAborted: true };
-  await untilMergeWaits(world);
-  const commandId = world.placement.command(1, { $case: 'cancelMerge', value });
-  await world.clock.until(() => world.placement.failures.has(commandId), 'the store rejects it');
-  t.not(descriptor(world, 1, 2)?.merge?.into, undefined);
+  const into = { shardId: 1, epoch: descriptor(world, 1, 1)?.epoch, index: 0, term: 0 };
+  for (const shardId of [2, 3]) {
+    merge(shardId);
+    await world.clock.until(() => descriptor(world, 1, shardId) === undefined, 'the shard is merged');
+  }
+  const { merges } = world.store(1).store.replicas;
+  t.equal(merges.findOutcome(2, into), 'forgotten');
+  t.equal(merges.findOutcome(4, into), 'aborted');
+  t.equal(merges.findOutcome(4, { ...into, epoch: descriptor(world, 1, 1)?.epoch }), 'open');
   await world.close();
 });

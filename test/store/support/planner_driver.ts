@@ -6,8 +6,6 @@ import {
   type StoreSessionRequest,
   StoreSessionResponse,
 } from '../../../src/gen/skerry/v1/placement.js';
-import { supportedVersions } from '../../../src/model/cluster_version.js';
-import { isMergeAborted } from '../../../placement/leader/merge_verdicts.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
@@ -135,14 +133,6 @@ export class PlannerDriver {
     for (const { commandId, error } of results) {
       this.#planner.controller.commandResult(commandId, error);
       this.scrubber.commandResult(commandId, error);
-    }
-    const clusterVersion = { active: supportedVersions.max, required: supportedVersions.max };
-    for (const shardId of frame.replicaQueries?.mergingShardIds ?? []) {
-      const source = this.state.shards.get(shardId);
-      if (source === undefined || !isMergeAborted({ shards: this.state.shards, clusterVersion }, source, () => true))
-        continue;
-      const value = { shardId, epoch: source.epoch, isAborted: true };
-      this.#world.placement.command(storeId, { $case: 'cancelMerge', value });
     }
     for (const checksum of checksums) this.scrubber.checksumReported(storeId, checksum);
   }

@@ -350,8 +350,6 @@ export interface HeldReplica {
 /** ReplicaQueries asks whether replicas are members of their shards. Releases up to 0.4.0 ignore it. */
 export interface ReplicaQueries {
   replicas: HeldReplica[];
-  /** The sources of prepared merges whose outcomes the store cannot determine. */
-  mergingShardIds: number[];
 }
 
 /** ReplicaVerdicts responds to ReplicaQueries. It omits the replicas about which placement is not certain. */
@@ -419,8 +417,6 @@ export interface MergeShard {
   shardId: number;
   epoch: Epoch | undefined;
   targetShardId: number;
-  /** If set, the target must still have this epoch. */
-  targetEpoch?: Epoch | undefined;
 }
 
 /**
@@ -432,8 +428,6 @@ export interface MergeShard {
 export interface CancelMerge {
   shardId: number;
   epoch: Epoch | undefined;
-  /** True if the merge that is prepared at exactly this epoch can no longer commit. The source rolls back. */
-  isAborted?: boolean | undefined;
 }
 
 /**
@@ -3554,20 +3548,13 @@ export const HeldReplica: MessageFns<HeldReplica> = {
 };
 
 function createBaseReplicaQueries(): ReplicaQueries {
-  return { replicas: [], mergingShardIds: [] };
+  return { replicas: [] };
 }
 
 export const ReplicaQueries: MessageFns<ReplicaQueries> = {
   encode(message: ReplicaQueries, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.replicas) {
       HeldReplica.encode(v!, writer.uint32(10).fork()).join();
-    }
-    if (message.mergingShardIds.length !== 0) {
-      writer.uint32(18).fork();
-      for (const v of message.mergingShardIds) {
-        writer.uint64(v);
-      }
-      writer.join();
     }
     return writer;
   },
@@ -3593,24 +3580,6 @@ export const ReplicaQueries: MessageFns<ReplicaQueries> = {
             message.replicas.push(HeldReplica.decode(reader, reader.uint32()));
             continue;
           }
-          case 2: {
-            if (tag === 16) {
-              message.mergingShardIds.push(longToNumber(reader.uint64()));
-
-              continue;
-            }
-
-            if (tag === 18) {
-              const end2 = reader.uint32() + reader.pos;
-              while (reader.pos < end2) {
-                message.mergingShardIds.push(longToNumber(reader.uint64()));
-              }
-
-              continue;
-            }
-
-            break;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3629,7 +3598,6 @@ export const ReplicaQueries: MessageFns<ReplicaQueries> = {
   fromPartial(object: DeepPartial<ReplicaQueries>): ReplicaQueries {
     const message = createBaseReplicaQueries();
     message.replicas = object.replicas?.map((e) => HeldReplica.fromPartial(e)) || [];
-    message.mergingShardIds = object.mergingShardIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -4204,7 +4172,7 @@ export const SplitShard: MessageFns<SplitShard> = {
 };
 
 function createBaseMergeShard(): MergeShard {
-  return { shardId: 0, epoch: undefined, targetShardId: 0, targetEpoch: undefined };
+  return { shardId: 0, epoch: undefined, targetShardId: 0 };
 }
 
 export const MergeShard: MessageFns<MergeShard> = {
@@ -4217,9 +4185,6 @@ export const MergeShard: MessageFns<MergeShard> = {
     }
     if (message.targetShardId !== 0) {
       writer.uint32(24).uint64(message.targetShardId);
-    }
-    if (message.targetEpoch !== undefined) {
-      Epoch.encode(message.targetEpoch, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -4261,14 +4226,6 @@ export const MergeShard: MessageFns<MergeShard> = {
             message.targetShardId = longToNumber(reader.uint64());
             continue;
           }
-          case 4: {
-            if (tag !== 34) {
-              break;
-            }
-
-            message.targetEpoch = Epoch.decode(reader, reader.uint32());
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4289,16 +4246,12 @@ export const MergeShard: MessageFns<MergeShard> = {
     message.shardId = object.shardId ?? 0;
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
     message.targetShardId = object.targetShardId ?? 0;
-    message.targetEpoch =
-      object.targetEpoch !== undefined && object.targetEpoch !== null
-        ? Epoch.fromPartial(object.targetEpoch)
-        : undefined;
     return message;
   },
 };
 
 function createBaseCancelMerge(): CancelMerge {
-  return { shardId: 0, epoch: undefined, isAborted: undefined };
+  return { shardId: 0, epoch: undefined };
 }
 
 export const CancelMerge: MessageFns<CancelMerge> = {
@@ -4308,9 +4261,6 @@ export const CancelMerge: MessageFns<CancelMerge> = {
     }
     if (message.epoch !== undefined) {
       Epoch.encode(message.epoch, writer.uint32(18).fork()).join();
-    }
-    if (message.isAborted !== undefined) {
-      writer.uint32(24).bool(message.isAborted);
     }
     return writer;
   },
@@ -4344,14 +4294,6 @@ export const CancelMerge: MessageFns<CancelMerge> = {
             message.epoch = Epoch.decode(reader, reader.uint32());
             continue;
           }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.isAborted = reader.bool();
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4371,7 +4313,6 @@ export const CancelMerge: MessageFns<CancelMerge> = {
     const message = createBaseCancelMerge();
     message.shardId = object.shardId ?? 0;
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
-    message.isAborted = object.isAborted ?? undefined;
     return message;
   },
 };
