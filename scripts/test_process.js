@@ -18,14 +18,18 @@ const killSecondsMax = fileSecondsMax + 30;
 const linesShownMax = 40;
 
 /**
- * Tests keep all cores busy and run most code only briefly, so helper threads, inlining and early optimization
- * do not pay off. The last flag, which V8 has renamed, is 15 times its default.
+ * Tests keep all cores busy and run most code only briefly, so helper threads, deep inlining and early
+ * optimization do not pay off. A later file of the same process needs the bytecode again. The last flag,
+ * which V8 has renamed, is about five times its default.
  */
 const v8Flags = [
   '--single-threaded-gc',
-  '--no-turbo-inlining',
+  '--max-inlined-bytecode-size=60',
+  '--max-inlined-bytecode-size-cumulative=100',
   '--min-semi-space-size=16',
-  process.version.startsWith('v20.') ? '--interrupt-budget=1000000' : '--invocation-count-for-turbofan=45000',
+  '--initial-old-space-size=512',
+  '--no-flush-bytecode',
+  process.version.startsWith('v20.') ? '--interrupt-budget=300000' : '--invocation-count-for-turbofan=15000',
 ];
 
 const script = (name) => fileURLToPath(new URL(name, import.meta.url));
