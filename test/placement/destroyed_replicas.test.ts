@@ -6,6 +6,7 @@ import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { staleReplicaMs, tombstoneRetentionMs } from '../../store/limits.js';
 import type { Replicas } from '../../store/replicas/replicas.js';
 import { startWholeCluster, type WholeCluster } from './support/whole_cluster.js';
+import { furtherTest } from '../support/rounds.js';
 
 const replicasOf = ({ store }: StoreMachine): Replicas => must(store, 'a running store').replicas;
 
@@ -45,7 +46,7 @@ t.test('an empty replica is destroyed after a drop that placement no longer reme
   t.equal(replicasOf(free).held(shardId)?.kind, 'tombstone');
 });
 
-t.test('tombstones are deleted once placement confirms them, and nothing revives their replicas', async (t) => {
+furtherTest(t, 'tombstones are deleted once placement confirms them, and nothing revives their replicas', async (t) => {
   const whole = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys: ['h', 'p'] });
   const { clock, cluster, admin, store, member } = whole;
   await admin((one) => one.setSettings({ 'pause.balancing': true }));

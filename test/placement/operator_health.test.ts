@@ -5,8 +5,9 @@ import { OperatorTable } from '../../placement/operators/operator_table.js';
 import { findFailingOperators } from '../../placement/services/operator_issues.js';
 import { must } from '../../src/base/assert.js';
 import { startWholeCluster } from './support/whole_cluster.js';
+import { furtherTest } from '../support/rounds.js';
 
-t.test('health names an operator whose step makes no progress, until it does', async (t) => {
+furtherTest(t, 'health names an operator whose step makes no progress, until it does', async (t) => {
   const { clock, cluster, admin } = await startWholeCluster(t, { stores: 4, placements: 1 }, { splitKeys: [] });
   const { shardId, replicas } = must(cluster.shards()[0], 'a shard');
   const free = must(

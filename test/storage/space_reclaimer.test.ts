@@ -10,6 +10,7 @@ import { flushByFilling } from '../../src/storage/rocksdb/nxtedition_flush.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { SpaceReclaimer } from '../../src/storage/space_reclaimer.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
+import { furtherTest } from '../support/rounds.js';
 
 const rows = 640;
 const value = Buffer.alloc(128 * 1024, 1);
@@ -63,7 +64,7 @@ t.test('the space of a deleted range is reclaimed, and later writes are kept', a
   t.equal((await engine.getMany([keyOf(7)]))[0]?.toString(), 'later');
 });
 
-t.test('the space of a few large values is reclaimed although the disk is not full', async (t) => {
+furtherTest(t, 'the space of a few large values is reclaimed although the disk is not full', async (t) => {
   const deletions: Record<string, (batch: EngineBatch) => void> = {
     'as a range': (batch) => batch.deleteRange(keyOf(0), keyOf(rows)),
     'as many small ranges': (batch) => {

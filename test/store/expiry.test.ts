@@ -10,6 +10,7 @@ import { expiryPageRowsMax, expiryPauseMs } from '../../store/limits.js';
 import { proposeWrite } from '../../store/shard/own_proposals.js';
 import { del, set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
+import { furtherTest } from '../support/rounds.js';
 
 const setFor = (key: string, expireInMs: number): Mutation => ({
   kind: 'set',
@@ -202,7 +203,7 @@ t.test('mass expiry is swept in small pages with pauses, outside the Raft log', 
   await world.close();
 });
 
-t.test('the removal keeps up with the writes on a store that is slow to serve it', async (t) => {
+furtherTest(t, 'the removal keeps up with the writes on a store that is slow to serve it', async (t) => {
   const world = await StoreWorld.start(1);
   await world.create(world.shard(1, [1]));
   const { store, runtime } = world.store(1);
@@ -224,34 +225,38 @@ t.test('the removal keeps up with the writes on a store that is slow to serve it
   await world.close();
 });
 
-t.test('a store that cannot remove entries as fast as they arrive rejects only writes with a TTL', async (t) => {
-  const world = await StoreWorld.start(1);
-  await world.create(world.shard(1, [1]));
-  const { store, runtime } = world.store(1);
-  const { engine } = store.replicas;
-  const getMany = engine.getMany.bind(engine);
-  const [removedPerSecond, offeredPerSecond] = [100, 200];
-  engine.getMany = (keys, bytesMax) =>
-    getMany(keys, bytesMax).finally(() => sleep(runtime, (keys.length * 1_000) / removedPerSecond));
-  const errors = new Set<unknown>();
-  let [offered, written] = [0, 0];
-  for (let second = 0; second < 120; second++) {
-    const mutations = Array.from({ length: offeredPerSecond }, () => setFor(`${offered++}`, 1_000));
-    const result = await world.write(1, mutations);
-    if ('error' in result) {
-      errors.add(result.error);
-      errors.add('error' in (await world.write(1, [set('lasting', 'v')])));
-    } else written += mutations.length;
-    await world.clock.advance(1_000);
-  }
-  t.strictSame([...errors], ['serverIsBusy expiry_backlog', false]);
-  const left = written - store.expiry.removed;
-  t.ok(left < 25 * offeredPerSecond, `${left} of ${written} entries are left`);
-  t.ok(written > 60 * removedPerSecond, 'the store goes on accepting entries');
-  await world.clock.until(() => store.expiry.removed === written, 'all entries are removed', 120_000);
-  t.notOk('error' in (await world.write(1, [setFor('last', 1_000)])));
-  await world.close();
-});
+furtherTest(
+  t,
+  'a store that cannot remove entries as fast as they arrive rejects only writes with a TTL',
+  async (t) => {
+    const world = await StoreWorld.start(1);
+    await world.create(world.shard(1, [1]));
+    const { store, runtime } = world.store(1);
+    const { engine } = store.replicas;
+    const getMany = engine.getMany.bind(engine);
+    const [removedPerSecond, offeredPerSecond] = [100, 200];
+    engine.getMany = (keys, bytesMax) =>
+      getMany(keys, bytesMax).finally(() => sleep(runtime, (keys.length * 1_000) / removedPerSecond));
+    const errors = new Set<unknown>();
+    let [offered, written] = [0, 0];
+    for (let second = 0; second < 120; second++) {
+      const mutations = Array.from({ length: offeredPerSecond }, () => setFor(`${offered++}`, 1_000));
+      const result = await world.write(1, mutations);
+      if ('error' in result) {
+        errors.add(result.error);
+        errors.add('error' in (await world.write(1, [set('lasting', 'v')])));
+      } else written += mutations.length;
+      await world.clock.advance(1_000);
+    }
+    t.strictSame([...errors], ['serverIsBusy expiry_backlog', false]);
+    const left = written - store.expiry.removed;
+    t.ok(left < 25 * offeredPerSecond, `${left} of ${written} entries are left`);
+    t.ok(written > 60 * removedPerSecond, 'the store goes on accepting entries');
+    await world.clock.until(() => store.expiry.removed === written, 'all entries are removed', 120_000);
+    t.notOk('error' in (await world.write(1, [setFor('last', 1_000)])));
+    await world.close();
+  },
+);
 
 t.test('entries expire while the TTL index is corrupt', async (t) => {
   const world = await StoreWorld.start(1);

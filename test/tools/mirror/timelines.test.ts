@@ -8,6 +8,7 @@ import { assertRejects } from '../../support/assertions.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
 import { type Tamper, withReason } from './support/mirror_rig.js';
 import { ModelSite } from './support/model_sites.js';
+import { furtherTest } from '../../support/rounds.js';
 
 async function startRig(t: Test) {
   const clock = new VirtualClock();
@@ -82,7 +83,7 @@ t.test('a standby from below cluster version 9 adopts the timeline, and stays ve
   t.strictSame(await read(), [0, false]);
 });
 
-t.test('the lineage is shown as verified only while a mirror reaches the source', async (t) => {
+furtherTest(t, 'the lineage is shown as verified only while a mirror reaches the source', async (t) => {
   const { clock, source, standby, start } = await startRig(t);
   const shownAfter = async (ms: number, problem: string | null = null): Promise<string | null> => {
     await clock.advance(ms);
