@@ -17,7 +17,8 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 )
 
-const snapshotEntries = 10_000
+// It is high enough that a comparison ends before the first snapshot, after which puts are much slower.
+const snapshotEntries = 100_000
 
 type server struct {
 	host   *dragonboat.NodeHost
