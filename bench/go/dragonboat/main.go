@@ -17,7 +17,7 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 )
 
-// It is high enough that a comparison ends before the first snapshot, after which puts are much slower.
+// snapshotEntries is so high that a comparison ends before the first snapshot, which would slow down puts.
 const snapshotEntries = 100_000
 
 type server struct {
