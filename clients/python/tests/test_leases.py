@@ -74,17 +74,17 @@ async def test_an_equal_value_is_neither_renewed_nor_deleted_and_its_deadline_ke
     kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with kv.lease(600) as lease:
-        rewrite, response = await start_rewrite(kv, lease, "overtaken", monkeypatch)
+        rewrite, response = await start_rewrite(kv, lease, "equal value", monkeypatch)
         response.set_exception(skerry.SkerryError("UNDETERMINED", "no response", may_be_applied=True))
         with raises("UNDETERMINED", may_be_applied=True):
             await rewrite
-        revision = await kv.put("overtaken", "later", lease=lease)
+        revision = await kv.put("equal value", "later", lease=lease)
         # The stores see no difference between this and the late arrival of the first rewrite.
-        await kv.put("overtaken", "new", ttl=600)
-        written = await kv.get("overtaken")
+        await kv.put("equal value", "new", ttl=600)
+        written = await kv.get("equal value")
         await lease._keeper._renew()
         assert [one.revision for one in lease._keeper._list_entries()] == [revision]
-    entry = await kv.get("overtaken")
+    entry = await kv.get("equal value")
     assert entry is not None
     assert written is not None
     assert (entry.revision, entry.expires_at) == (written.revision, written.expires_at)
