@@ -57,7 +57,7 @@ export async function inspectDestination(
   const existing = (await cluster.admin.listKeyspaces()).find(({ name }) => name === options.name);
   const marker = stored?.marker ?? null;
   if (existing === undefined) return { state: 'free', stored };
-  // The earlier run had not finished creating the keyspace, so somebody else may have created it.
+  // The earlier run had not finished creating the keyspace, so another client may have created it.
   if (marker?.keyspaceId === 0)
     return { state: (await isEmpty(cluster, options.name)) ? 'abandoned' : 'taken', stored };
   if (marker?.keyspaceId !== existing.keyspaceId) return { state: 'taken', stored };
