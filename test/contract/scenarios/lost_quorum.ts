@@ -53,10 +53,11 @@ export async function checkLostQuorum(t: Test, stage: Stage, names: readonly Ent
 async function playLostQuorum(t: Test, { name, client, hasRecipes, model, key }: Role, other: Actor): Promise<void> {
   const [lost, healthy] = [lostPrefix + key('k'), healthyPrefix + key('k')];
   const requests: Parameters<Actor['attempt']>[0][] = [
-    // In Redis, this write must not even hold its own key in the healthy shard.
+    // In Redis, this write must not even hold its own key in the healthy shard. It may be applied later, so
+    // its keys precede those that the access scenario lists.
     {
       op: 'atomic',
-      puts: [`${lost}2`, model === 'redis' ? healthy : `~${healthy}`].map((one) => ({ key: one, value: 'x' })),
+      puts: [`${lost}2`, model === 'redis' ? healthy : `#${healthy}`].map((one) => ({ key: one, value: 'x' })),
     },
     { op: 'put', key: lost, value: 'x' },
   ];
