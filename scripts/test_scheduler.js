@@ -30,6 +30,8 @@ const slowFiles = [
 const exclusiveFiles = [
   // The first of these installs the binding, and the other reuses it.
   /\/harper_binding\./,
+  // Each of these keeps two cores busy at times, and checks guarantees that have time limits.
+  /\/contract\/(plain|tls)\./,
 ];
 
 /** The maximum number of files in one process. More would save little, and leave a core idle at the end. */
