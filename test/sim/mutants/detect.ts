@@ -6,6 +6,9 @@ import type { SimMutant } from './mutant.js';
 
 /** Optimizing the code costs more than it saves in a run of a few seconds. */
 const shortRunFlags = ['--no-opt'];
+/** The default of tap, 30 s, is too short for the further rounds. */
+const testSecondsMax = 900;
+export const failedAssertion = /^ *not ok \d+ - .*/m;
 const main = fileURLToPath(new URL('../main.js', import.meta.url));
 
 /** `evidence` is the failure that the mutant caused, and `output` everything that the process printed. */
@@ -22,7 +25,7 @@ export function plant(name: string): { args: string[]; env: NodeJS.ProcessEnv } 
 export function detectAsRecorded({ name, foundBy }: SimMutant): Promise<Detection> {
   if ('test' in foundBy) {
     const file = fileURLToPath(new URL(`../../${foundBy.test}.test.js`, import.meta.url));
-    return detect(name, [file], /^ *not ok \d+ - .*/m);
+    return detect(name, [file], failedAssertion);
   }
   return detectInSimulator(name, shortRunFlags, ['--seed', String(foundBy.seed), ...toArguments(foundBy)]);
 }
@@ -43,19 +46,23 @@ function detect(name: string, command: readonly string[], failure: RegExp): Prom
   // The test that detects a mutant may belong to the further rounds.
   const child = spawn(process.execPath, [...args, ...command], {
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...env, ALL_ROUNDS: '1' },
+    env: { ...env, ALL_ROUNDS: '1', TAP_TIMEOUT: String(testSecondsMax) },
   });
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += chunk.toString()));
   return new Promise((resolve, reject) => {
     child.on('error', reject);
-    child.on('close', () => {
-      const evidence = failure
-        .exec(output)?.[0]
-        .replace(/ at commit \S+:/, ':')
-        .replace('\n', ': ')
-        .trim();
-      resolve(evidence === undefined ? { isFound: false, output } : { isFound: true, evidence });
-    });
+    child.on('close', () => resolve(readDetection(output, failure)));
   });
+}
+
+/** A test that runs out of time has detected nothing, because it does so on a busy machine too. */
+export function readDetection(output: string, failure: RegExp): Detection {
+  const evidence = failure
+    .exec(output)?.[0]
+    .replace(/ at commit \S+:/, ':')
+    .replace('\n', ': ')
+    .trim();
+  if (evidence === undefined || evidence.endsWith(' - timeout!')) return { isFound: false, output };
+  return { isFound: true, evidence };
 }
