@@ -54,7 +54,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: "machine?.phase === 'uninitialized' ? machine : undefined",
     replace: 'undefined',
     about: 'a replica without its first snapshot outlives its shard',
-    foundBy: { seed: 1, focus: 'absences', steps: 400 },
+    foundBy: { seed: 3, focus: 'absences', steps: 400 },
   },
   {
     name: 'forgotten-merge-blocks-snapshot',

@@ -445,7 +445,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'inherited: listStreams(history, parent)',
     replace: 'inherited: []',
     about: 'the new shard of a split lacks the earlier changes of its keys (INV-71)',
-    foundBy: { seed: 1, focus: 'history', steps: 120 },
+    foundBy: { seed: 2, focus: 'history', steps: 120 },
   },
   {
     name: 'resumed-snapshot-stays-torn',
