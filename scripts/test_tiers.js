@@ -61,7 +61,11 @@ export const nightlyParts = {
   },
   contract: {
     subject: 'the guarantees of all clients and frontends, with TLS and without',
-    files: ['contract/', 'clients/bank.', 'clients/histories.', 'clients/mixed.'],
+    files: ['contract/'],
+  },
+  clients: {
+    subject: 'concurrent workloads of the JavaScript, Go and Python clients',
+    files: ['clients/bank.', 'clients/histories.', 'clients/mixed.'],
   },
   embedded: {
     subject: 'the embedded database: its host process, takeovers, power cuts and growth',

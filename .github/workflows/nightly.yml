@@ -28,6 +28,7 @@ jobs:
             faults,
             recovery,
             contract,
+            clients,
             embedded,
             tools,
             commands,
