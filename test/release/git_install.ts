@@ -10,10 +10,12 @@ import { Projects } from '../packages/projects.js';
  */
 
 t.setTimeout(1_500_000);
-const projects = new Projects();
-t.teardown(() => projects.remove());
+t.test('the commit works when installed from its git URL', { timeout: 1_500_000 }, async (t) => {
+  const projects = new Projects();
+  t.teardown(() => projects.remove());
 
-const commit = (await projects.succeeds(t, packageRoot, 'git', ['rev-parse', 'HEAD'])).trim();
-const url = `git+${pathToFileURL(packageRoot).href}#${commit}`;
-const directory = await projects.createWith(t, 'app', ['npm', 'install', '--allow-git=root', url]);
-if (t.passing()) await checkFirstSteps(t, projects, directory);
+  const commit = (await projects.succeeds(t, packageRoot, 'git', ['rev-parse', 'HEAD'])).trim();
+  const url = `git+${pathToFileURL(packageRoot).href}#${commit}`;
+  const directory = await projects.createWith(t, 'app', ['npm', 'install', '--allow-git=root', url]);
+  if (t.passing()) await checkFirstSteps(t, projects, directory);
+});
