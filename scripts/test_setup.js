@@ -16,5 +16,11 @@ process.env.SKERRY_STORE_RAFT_SEGMENT_BYTES ??= String(4 * 1024 * 1024);
 
 if (isMainThread && process.env.SKERRY_TEST_RUNNER === String(process.ppid)) {
   process.on('exit', reportUsage);
+  // Tap ends a file that has a teardown as soon as no test is running. It then prints an error for each later
+  // assertion or test, but exits with 0.
+  const { default: root } = await import('tap');
+  process.on('exit', () => {
+    if (!root.passing()) process.exitCode ||= 1;
+  });
   await useSeed(process.env.SKERRY_TEST_SEED);
 }

@@ -70,6 +70,8 @@ t.test('a part fails if it skips a test, crashes after its counts, or exceeds th
   const repository = new Repository(t, {
     'bad-skip': 'echo "SKIPPED: helm"',
     'bad-tap': 'echo "    ok 1 - power cuts # SKIP needs root"',
+    'bad-assertion': 'echo "Error: assertion after automatic end" >&2',
+    'bad-subtest': 'echo "Error: cannot create subtest after parent test ends" >&2',
     'bad-crash': 'echo "5 passed, 0 failed"; exit 3',
     expected: 'echo "SKIPPED: its binary crashes under Node.js 24"',
     slow: 'sleep 600',
@@ -77,7 +79,7 @@ t.test('a part fails if it skips a test, crashes after its counts, or exceeds th
   repository.run('.ci/release bad expected');
   assertMatch(t, repository.run('PART_SECONDS_MAX=0.2 .ci/release slow'), { status: 1, output: /stopped after 0.2 s/ });
   const states = repository.run('.ci/release').output.match(/\w+(?= in \d+ s)/g);
-  t.strictSame(states, ['FAILED', 'FAILED', 'FAILED', 'passed', 'FAILED']);
+  t.strictSame(states, ['FAILED', 'FAILED', 'FAILED', 'FAILED', 'FAILED', 'passed', 'FAILED']);
 });
 
 t.test('nothing passes after a typo, a failed build, or a change of the files', async (t) => {

@@ -113,6 +113,14 @@ furtherTest(t, 'every way to fail is reported for its own file, and the files af
   t.equal(status, 1);
 });
 
+furtherTest(t, 'a file fails if its teardown makes tap end it before its last test', async (t) => {
+  const endEarly = 'await new Promise((resolve) => { t.teardown(() => { setTimeout(resolve, 10); }); t.pass(); });';
+  const { status, stdout } = runFiles(t, { a: `${endEarly} t.fail();`, b: `${endEarly} t.test('late', () => {});` });
+  t.match(stdout, /\nFAILED: test\/a.*assertion after automatic end/);
+  t.match(stdout, /\nFAILED: test\/b.*cannot create subtest/);
+  t.equal(status, 1);
+});
+
 furtherTest(t, 'with FAIL_ON_SKIP, only an expected skip passes', async (t) => {
   const code = { a: "t.pass('one', { skip: 'no root' }); t.pass('two', { skip: 'no binding' }); t.pass('three');" };
   const { status, stdout } = runFiles(t, code, { FAIL_ON_SKIP: '1', EXPECTED_SKIPS: 'binding' });
