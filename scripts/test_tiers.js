@@ -1,5 +1,12 @@
 // The parts of the nightly tier. Every long test file that no part lists runs in `.ci/run`.
 
+const laterSeeds = (offset) => ({
+  subject: 'the next 125 seeds',
+  files: [],
+  reruns: ['sim/many_seeds.'],
+  env: (seed) => ({ SEED: String(seed + offset) }),
+});
+
 /**
  * `files` are parts of paths below test/. The files of `reruns` belong to another tier, and run again with
  * `env`, which receives the first seed of the night.
@@ -102,16 +109,13 @@ export const nightlyParts = {
     ],
   },
   seeds: {
-    subject: '250 seeds of the simulator',
+    subject: '125 seeds of the simulator',
     files: ['sim/many_seeds.'],
     env: (seed) => ({ SEED: String(seed) }),
   },
-  seeds2: {
-    subject: 'the next 250 seeds',
-    files: [],
-    reruns: ['sim/many_seeds.'],
-    env: (seed) => ({ SEED: String(seed + 250) }),
-  },
+  seeds2: laterSeeds(125),
+  seeds3: laterSeeds(250),
+  seeds4: laterSeeds(375),
   random: {
     subject: 'the other randomized tests, with new seeds',
     files: ['storage/harper_histories.'],

@@ -35,6 +35,8 @@ jobs:
             load,
             seeds,
             seeds2,
+            seeds3,
+            seeds4,
             random,
           ]
     steps:

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 
 const first = Number(process.env['SEED'] ?? 1);
-const seeds = `${first}..${first + 249}`;
+const seeds = `${first}..${first + 124}`;
 
 t.test(`the simulator passes the seeds ${seeds}`, async (t) => {
   const main = fileURLToPath(import.meta.resolve('./main.js'));
@@ -16,5 +16,5 @@ t.test(`the simulator passes the seeds ${seeds}`, async (t) => {
   const lines = Buffer.concat(chunks).toString().split('\n');
   const isPass = (line: string): boolean => /^seed \d+ ok:/.test(line);
   t.strictSame(exit, [0, null], 'the simulator succeeds', { output: lines.filter((line) => !isPass(line)) });
-  t.equal(lines.filter(isPass).length, 250);
+  t.equal(lines.filter(isPass).length, 125);
 });
