@@ -384,7 +384,8 @@ t.test('one handshake starts per event loop iteration, and connections that wait
     client.on('error', () => undefined);
     outcomes.push(Promise.race([outcome('secureConnect'), outcome('close')]));
     const [socket] = await accepted;
-    acceptor.accept(socket, () => undefined);
+    // The owner of a connection handles its errors, and the teardown can reset this one.
+    acceptor.accept(socket, (secured) => secured.on('error', () => undefined));
   }
   t.equal(turns.length, 1);
   turns.shift()?.();
