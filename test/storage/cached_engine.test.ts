@@ -12,7 +12,7 @@ import { testEngineContract } from './engine_contract.js';
 const cached = (inner: Engine): CachedEngine => new CachedEngine(inner, cacheBytesMin);
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 
-testEngineContract(() => {
+testEngineContract(t, () => {
   let inner = new MemoryEngine();
   let engine = cached(inner);
   const fixture: Fixture = {

@@ -1,4 +1,4 @@
-import t, { type Test } from 'tap';
+import type { Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { scanEncoded } from '../../src/storage/encoded_page.js';
@@ -35,7 +35,7 @@ import { testPacking } from './packing_contract.js';
 const closingTest = 'close() waits for what was asked for, refuses what comes after, and may be called again';
 
 /** The contract of all engines. Each engine's test file runs it. */
-export function testEngineContract(open: () => Promise<Fixture>): void {
+export function testEngineContract(t: Test, open: () => Promise<Fixture>): void {
   const test = (name: string, body: (test: Test, fixture: Fixture) => Promise<void>): void => {
     void t.test(name, async (test) => {
       const fixture = await open();

@@ -1,8 +1,9 @@
+import t from 'tap';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import type { Fixture } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
 
-testEngineContract(() => {
+testEngineContract(t, () => {
   let engine = new MemoryEngine();
   const fixture: Fixture = {
     engine,

@@ -43,7 +43,7 @@ if (missing !== null) {
     () => undefined,
   );
 } else {
-  testEngineContract(async () => {
+  testEngineContract(t, async () => {
     let own = engine ?? (await open());
     const batch = own.newBatch();
     batch.deleteRange(Buffer.alloc(0), Buffer.alloc(0));

@@ -1,4 +1,5 @@
+import t from 'tap';
 import { testEngineContract } from './engine_contract.js';
 import { openRocksdbFixture } from './rocksdb_fixture.js';
 
-testEngineContract(() => openRocksdbFixture(false));
+testEngineContract(t, () => openRocksdbFixture(false));

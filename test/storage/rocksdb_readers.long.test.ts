@@ -10,7 +10,7 @@ import { testedBinding } from './tested_binding.js';
 /** Opens an engine that reads as it does on a slow disk. */
 const openFixture = (accelerator: boolean): Promise<Fixture> => openRocksdbFixture(accelerator, true);
 
-testEngineContract(() => openFixture(false));
+testEngineContract(t, () => openFixture(false));
 
 async function raceWithWrites(t: Test, accelerator: boolean): Promise<void> {
   const fixture = await openFixture(accelerator);

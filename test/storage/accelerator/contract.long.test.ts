@@ -3,5 +3,5 @@ import { testEngineContract } from '../engine_contract.js';
 import { openRocksdbFixture } from '../rocksdb_fixture.js';
 import { skip } from './availability.js';
 
-if (skip === false) testEngineContract(() => openRocksdbFixture(true));
+if (skip === false) testEngineContract(t, () => openRocksdbFixture(true));
 else t.plan(0, skip);
