@@ -149,6 +149,11 @@ export class AdminClient {
     return wait ? { deadlineMs, repeatable, attemptMs: this.#waitMs } : { deadlineMs, repeatable };
   }
 
+  /** Placement needs seconds to plan thousands of ranges, so one attempt may take the whole timeout. */
+  #policyLimits(isDryRun: boolean): CallLimits {
+    return { ...this.#limits(isDryRun, false), attemptMs: this.#connection.timeoutMs };
+  }
+
   #call<Request, Reply extends TypedReply>(
     method: RpcMethod<Request & { clusterId: number }, Reply>,
     request: Request,
@@ -222,7 +227,8 @@ export class AdminClient {
    */
   async planKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<string[]> {
     await this.#checkPolicy(options.policy, options.overrides);
-    return (await this.#read(AdminService.createKeyspace, { ...toCreateRequest(name, options), plan: true })).changes;
+    const request = { ...toCreateRequest(name, options), plan: true };
+    return (await this.#call(AdminService.createKeyspace, request, this.#policyLimits(true))).changes;
   }
 
   /**
@@ -439,7 +445,8 @@ export class AdminClient {
   async setKeyspacePolicy(keyspace: string, policy: KeyspacePolicy, plan = false): Promise<string[]> {
     const ranges = encodeRanges((policy as KeyspacePolicy | undefined)?.ranges);
     await this.#checkPolicy(policy);
-    return (await this.#change(AdminService.setKeyspacePolicy, { keyspace, policy, plan, ranges })).changes;
+    const request = { keyspace, policy, plan, ranges };
+    return (await this.#call(AdminService.setKeyspacePolicy, request, this.#policyLimits(plan))).changes;
   }
 
   /** The encoder drops unknown fields, and an earlier placement service ignores the rules that it lacks. */

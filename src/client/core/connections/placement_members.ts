@@ -23,7 +23,7 @@ export interface CallLimits {
   readonly deadlineMs: number;
   /** Whether the call is safe to retry even if an earlier attempt may have been applied. */
   readonly repeatable: boolean;
-  /** The timeout of one attempt at one member. Only calls that wait for a change need to set it. */
+  /** The timeout of one attempt at one member. Only calls that can take seconds need to set it. */
   readonly attemptMs?: number;
 }
 
