@@ -192,6 +192,7 @@ func (s *server) dial() (*connection, error) {
 		c.fail(err)
 		return nil, fmt.Errorf("cannot connect: %s", status.Convert(err).Message())
 	}
+	c.awaitState()
 	go s.awaitEnd(c)
 	go s.detectFrozenServer(c)
 	return c, nil
@@ -214,11 +215,18 @@ func (s *server) awaitEnd(c *connection) {
 
 // greetMember accepts any server, because each call to placement names the cluster.
 func (c *connection) greetMember() error {
-	if err := c.checkHealth(); c.GetState() != connectivity.Ready {
+	err := c.checkHealth()
+	if status.Code(err) != codes.DeadlineExceeded {
+		c.awaitState()
+	}
+	if c.GetState() != connectivity.Ready {
 		return cmp.Or(err, errConnectionLost)
 	}
 	return nil
 }
+
+// awaitState must follow the first call, because gRPC sends calls before it reports the connection as ready.
+func (c *connection) awaitState() { c.WaitForStateChange(c.ctx, connectivity.Connecting) }
 
 func (c *connection) checkHealth() error {
 	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
