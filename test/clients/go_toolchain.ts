@@ -20,6 +20,8 @@ export async function runGo(args: readonly string[], cwd = goClientRoot, env: No
     return (await promisify(execFile)('go', args, { cwd, env: { ...process.env, GOFLAGS: flags, ...env } })).stdout;
   } catch (cause) {
     const { stdout, stderr } = cause as { stdout: string; stderr: string };
-    throw new Error(`go ${args.join(' ')} failed:\n${stdout}${stderr}`, { cause });
+    // Reports show only the start of a message, which the passed tests would fill.
+    const failures = stdout.replace(/^ *(=== RUN|--- PASS).*\n/gm, '');
+    throw new Error(`go ${args.join(' ')} failed:\n${failures}${stderr}`, { cause });
   }
 }
