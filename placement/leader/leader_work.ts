@@ -404,6 +404,7 @@ export class LeaderWork {
 
   *#tick(): Steps {
     this.view.expireHeldLoads();
+    this.view.expireQuarantines();
     yield* this.planner.controller.tick();
     this.#keyspaces.tick();
     for (const keyspaceId of this.#drops.takeStalled(this.view.state, this.view.nowMs))

@@ -58,7 +58,7 @@ interface HeldLoad {
 }
 
 interface StoreObservation {
-  readonly report: StoreReport;
+  report: StoreReport;
   readonly atMs: number;
   /** The start of the store's silence. It is later than `atMs` after a backlog or a stall of the leader. */
   heardAtMs: number;
@@ -188,6 +188,23 @@ export class ClusterView {
     this.#links = null;
     this.#disks.recordReport(storeId, report, this.usage.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
+    return this.#recordQuarantines(storeId, report);
+  }
+
+  /** A store that is down cannot report that its quarantined replicas were replaced. */
+  expireQuarantines(): void {
+    for (const [storeId, observation] of this.#observations) {
+      const { report } = observation;
+      if (report.quarantined.length + report.contradicted.length === 0) continue;
+      if (!this.isDown(storeId) || this.state.shards.idsOn(storeId).size > 0) continue;
+      // A contradicted replica may have the only copy of some writes.
+      const contradicted = this.state.wasRemoved(storeId) ? [] : report.contradicted;
+      observation.report = { ...report, quarantined: [], contradicted, quarantinedCount: contradicted.length };
+      this.#recordQuarantines(storeId, observation.report);
+    }
+  }
+
+  #recordQuarantines(storeId: number, report: StoreReport): number[] {
     const reported = [...report.quarantined, ...report.contradicted];
     const named = new Set(reported.map((r) => r.replicaId));
     const contradicted = new Set(report.contradicted.map((r) => r.replicaId));
