@@ -23,7 +23,6 @@ const workloads: Readonly<Record<string, string>> = {
   compaction:
     'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
     '--keys 200000 --value 4096 --seconds 10 --compaction yes',
-  redis: 'redis --clients 50 --rounds 3',
   overload: 'overload --loads get,put,transaction --warmup 7 --peak 3 --seconds 8',
   slowStore: 'slow-store',
   failover: 'failover --shards 10000 --runs 1',

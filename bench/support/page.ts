@@ -29,7 +29,7 @@ const placeholder = /\{\{([^}]+)\}\}/g;
  * semicolons, and `*` in a group name matches any text:
  *
  *     {{conditions}}                                 where and when the results were measured
- *     {{etcd}}, {{Valkey}}                           that system with its version
+ *     {{etcd}}                                       that system with its version
  *     {{command; RUN}}                               the command line of a run
  *     {{RUN; GROUP; FIGURE}}                         median and range
  *     {{median; RUN; GROUP; FIGURE}}                 median
@@ -79,7 +79,7 @@ function splitSections(text: string): string[] {
 
 function listRuns(template: string): string[] {
   const names = Array.from(template.matchAll(placeholder), ([, text = '']) => runName(splitFields(text)));
-  return [...new Set(names)].filter((name) => !['conditions', 'etcd', 'Valkey'].includes(name));
+  return [...new Set(names)].filter((name) => !['conditions', 'etcd'].includes(name));
 }
 
 function splitFields(text: string): string[] {
@@ -97,8 +97,7 @@ function fillPlaceholder(fields: readonly string[], results: ReadonlyMap<string,
   switch (fields[0]) {
     case 'conditions':
       return describeConditions([...results.values()]);
-    case 'etcd':
-    case 'Valkey': {
+    case 'etcd': {
       const groups = [...results.values()].flatMap((one) => Object.keys(one.groups));
       return new RegExp(`${fields[0]} [^\\s,]+`).exec(groups.join('\n'))?.[0] ?? fields[0];
     }
