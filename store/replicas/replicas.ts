@@ -220,7 +220,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   /** Destroyed replicas to which a leader still sends messages. Placement must replace them. */
   *destroyedTooEarly(): IterableIterator<ReplicaIds> {
     const since = this.#options.runtime.nowMs() - destroyedTooEarlyMs;
-    for (const [shardId, { replicaId, atMs }] of this.#addressed) {
+    // A report has limited room, and a replica that was replaced gets no more messages.
+    for (const [shardId, { replicaId, atMs }] of [...this.#addressed].sort(([, a], [, b]) => b.atMs - a.atMs)) {
       if (atMs >= since && !this.#entries.present.has(shardId)) yield { shardId, replicaId };
       else this.#addressed.delete(shardId);
     }

@@ -2,6 +2,7 @@ import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';
 import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
+import { MsgType, newMessage } from '../../src/raft/message.js';
 import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';
@@ -229,5 +230,24 @@ t.test('a replica that is being destroyed rejects a snapshot', async (t) => {
   t.equal(replicas.acceptSnapshot(shardId, head), false);
   await world.clock.advance(100);
   t.equal(await destroyed, true);
+  await world.close();
+});
+
+t.test('a destroyed replica that is still a member is reported before one that was replaced', async (t) => {
+  const world = await StoreWorld.withShard(3);
+  const { replicas } = world.store(1).store;
+  const heartbeat = async (groupId: number): Promise<void> => {
+    replicas.unknownGroup(2, groupId, newMessage(MsgType.MsgHeartbeat, 1, 100 + groupId));
+    await world.clock.advance(100);
+  };
+  for (const groupId of [7, 8]) {
+    await heartbeat(groupId);
+    await world.clock.resolve(replicas.destroy(groupId, 100 + groupId));
+  }
+  const listReported = (): number[] => [...replicas.destroyedTooEarly()].map((one) => one.shardId);
+  for (const groupId of [7, 8]) await heartbeat(groupId);
+  t.strictSame(listReported(), [8, 7]);
+  await heartbeat(7);
+  t.strictSame(listReported(), [7, 8]);
   await world.close();
 });
