@@ -59,6 +59,7 @@ const changedMessages: Readonly<Record<Release, readonly string[]>> = {
   '317fdd80': [],
   '6c698baf': [],
   '742047d5': [],
+  '92f21a8c': [],
 };
 
 let current: Promise<Surface> | null = null;
