@@ -16,6 +16,7 @@
  *  10  policies and replica overrides for ranges of keys; stores delete the tombstones of replicas; old
  *      evictions of sessions count as expiries
  *  11  the gateway commits with the tickets of its callers; write runs with different keys
+ *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -36,7 +37,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 11 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 12 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -105,6 +106,9 @@ export const ticketVersion = 11;
 
 /** The first version in which the writes of a run can have different keys. */
 export const chainedRunVersion = 11;
+
+/** The first version in which no decision depends on a list of merges (shard_lifecycle.ts). */
+export const lifecycleVersion = 12;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -111,9 +111,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 11: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 11: upgrade/],
-    [{ supportedVersions: { min: 12, max: 13 } }, /supports cluster versions 12 to 13, but the cluster has version 11/],
+    [{}, /supports cluster version 0, but the cluster has version 12: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 12: upgrade/],
+    [{ supportedVersions: { min: 13, max: 14 } }, /supports cluster versions 13 to 14, but the cluster has version 12/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -122,7 +122,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 11/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 12/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {

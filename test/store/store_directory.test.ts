@@ -70,8 +70,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 12, required: 12 });
+    second.recordClusterVersion({ active: 13, required: 13 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 11, but the cluster has version 12/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 12, but the cluster has version 13/);
   },
 );

@@ -145,9 +145,24 @@ export interface MergeState {
   into: MergingInto | undefined;
   /**
    * Shards that were merged into this one, or into the shard that it was split from. The latest is last; the
-   * number is bounded.
+   * number is bounded, so from cluster version 12 the list is only informational.
    */
   merged: MergedShard[];
+  /**
+   * Absent before the first merge at cluster version 12. All three numbers are then the version of the last
+   * element of merged, or 0.
+   */
+  marks?: BoundMarks | undefined;
+}
+
+/** BoundMarks shows whether a bound of a shard is older than a merge. */
+export interface BoundMarks {
+  /** The version that the latest merge of these keys produced. Both halves of a split inherit it. */
+  mergedAt: number;
+  /** The value of merged_at when a split created the start key. */
+  startMark: number;
+  /** The value of merged_at when a split created the end key. */
+  endMark: number;
 }
 
 /** MergingInto names the neighbour, and the entry with which the shard stopped serving. */
@@ -157,6 +172,8 @@ export interface MergingInto {
   epoch: Epoch | undefined;
   index: number;
   term: number;
+  /** Whether the neighbour has the lower keys. Absent if the merge was prepared below cluster version 12. */
+  isTargetLeft?: boolean | undefined;
 }
 
 /** MergedShard is a shard that was merged into another one and no longer exists. */
@@ -630,7 +647,7 @@ export const Shard: MessageFns<Shard> = {
 };
 
 function createBaseMergeState(): MergeState {
-  return { into: undefined, merged: [] };
+  return { into: undefined, merged: [], marks: undefined };
 }
 
 export const MergeState: MessageFns<MergeState> = {
@@ -640,6 +657,9 @@ export const MergeState: MessageFns<MergeState> = {
     }
     for (const v of message.merged) {
       MergedShard.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.marks !== undefined) {
+      BoundMarks.encode(message.marks, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -673,6 +693,14 @@ export const MergeState: MessageFns<MergeState> = {
             message.merged.push(MergedShard.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.marks = BoundMarks.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -692,12 +720,93 @@ export const MergeState: MessageFns<MergeState> = {
     const message = createBaseMergeState();
     message.into = object.into !== undefined && object.into !== null ? MergingInto.fromPartial(object.into) : undefined;
     message.merged = object.merged?.map((e) => MergedShard.fromPartial(e)) || [];
+    message.marks =
+      object.marks !== undefined && object.marks !== null ? BoundMarks.fromPartial(object.marks) : undefined;
+    return message;
+  },
+};
+
+function createBaseBoundMarks(): BoundMarks {
+  return { mergedAt: 0, startMark: 0, endMark: 0 };
+}
+
+export const BoundMarks: MessageFns<BoundMarks> = {
+  encode(message: BoundMarks, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.mergedAt !== 0) {
+      writer.uint32(8).uint64(message.mergedAt);
+    }
+    if (message.startMark !== 0) {
+      writer.uint32(16).uint64(message.startMark);
+    }
+    if (message.endMark !== 0) {
+      writer.uint32(24).uint64(message.endMark);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BoundMarks {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBoundMarks();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.mergedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startMark = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.endMark = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BoundMarks>): BoundMarks {
+    return BoundMarks.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BoundMarks>): BoundMarks {
+    const message = createBaseBoundMarks();
+    message.mergedAt = object.mergedAt ?? 0;
+    message.startMark = object.startMark ?? 0;
+    message.endMark = object.endMark ?? 0;
     return message;
   },
 };
 
 function createBaseMergingInto(): MergingInto {
-  return { shardId: 0, epoch: undefined, index: 0, term: 0 };
+  return { shardId: 0, epoch: undefined, index: 0, term: 0, isTargetLeft: undefined };
 }
 
 export const MergingInto: MessageFns<MergingInto> = {
@@ -713,6 +822,9 @@ export const MergingInto: MessageFns<MergingInto> = {
     }
     if (message.term !== 0) {
       writer.uint32(32).uint64(message.term);
+    }
+    if (message.isTargetLeft !== undefined) {
+      writer.uint32(40).bool(message.isTargetLeft);
     }
     return writer;
   },
@@ -762,6 +874,14 @@ export const MergingInto: MessageFns<MergingInto> = {
             message.term = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isTargetLeft = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -783,6 +903,7 @@ export const MergingInto: MessageFns<MergingInto> = {
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
     message.index = object.index ?? 0;
     message.term = object.term ?? 0;
+    message.isTargetLeft = object.isTargetLeft ?? undefined;
     return message;
   },
 };

@@ -709,6 +709,8 @@ export interface GetShardByIdRequest {
   startKey: Uint8Array;
   /** The newest generation of the placement group that the store knows (see MemberList). */
   generation?: number | undefined;
+  /** Selects the last shard that starts before start_key, instead of the one that holds it. */
+  isBefore?: boolean | undefined;
 }
 
 /**
@@ -6777,7 +6779,14 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
 };
 
 function createBaseGetShardByIdRequest(): GetShardByIdRequest {
-  return { clusterId: 0, shardId: 0, keyspaceId: 0, startKey: new Uint8Array(0), generation: undefined };
+  return {
+    clusterId: 0,
+    shardId: 0,
+    keyspaceId: 0,
+    startKey: new Uint8Array(0),
+    generation: undefined,
+    isBefore: undefined,
+  };
 }
 
 export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
@@ -6796,6 +6805,9 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
     }
     if (message.generation !== undefined) {
       writer.uint32(40).uint64(message.generation);
+    }
+    if (message.isBefore !== undefined) {
+      writer.uint32(48).bool(message.isBefore);
     }
     return writer;
   },
@@ -6853,6 +6865,14 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
             message.generation = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isBefore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6875,6 +6895,7 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
     message.keyspaceId = object.keyspaceId ?? 0;
     message.startKey = object.startKey ?? new Uint8Array(0);
     message.generation = object.generation ?? undefined;
+    message.isBefore = object.isBefore ?? undefined;
     return message;
   },
 };
