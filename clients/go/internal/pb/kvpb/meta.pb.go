@@ -454,6 +454,7 @@ type MergeState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Into          *MergingInto           `protobuf:"bytes,1,opt,name=into,proto3" json:"into,omitempty"`
 	Merged        []*MergedShard         `protobuf:"bytes,2,rep,name=merged,proto3" json:"merged,omitempty"`
+	Marks         *BoundMarks            `protobuf:"bytes,3,opt,name=marks,proto3,oneof" json:"marks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -502,19 +503,87 @@ func (x *MergeState) GetMerged() []*MergedShard {
 	return nil
 }
 
+func (x *MergeState) GetMarks() *BoundMarks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+type BoundMarks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MergedAt      uint64                 `protobuf:"varint,1,opt,name=merged_at,json=mergedAt,proto3" json:"merged_at,omitempty"`
+	StartMark     uint64                 `protobuf:"varint,2,opt,name=start_mark,json=startMark,proto3" json:"start_mark,omitempty"`
+	EndMark       uint64                 `protobuf:"varint,3,opt,name=end_mark,json=endMark,proto3" json:"end_mark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BoundMarks) Reset() {
+	*x = BoundMarks{}
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BoundMarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BoundMarks) ProtoMessage() {}
+
+func (x *BoundMarks) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BoundMarks.ProtoReflect.Descriptor instead.
+func (*BoundMarks) Descriptor() ([]byte, []int) {
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BoundMarks) GetMergedAt() uint64 {
+	if x != nil {
+		return x.MergedAt
+	}
+	return 0
+}
+
+func (x *BoundMarks) GetStartMark() uint64 {
+	if x != nil {
+		return x.StartMark
+	}
+	return 0
+}
+
+func (x *BoundMarks) GetEndMark() uint64 {
+	if x != nil {
+		return x.EndMark
+	}
+	return 0
+}
+
 type MergingInto struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ShardId       uint64                 `protobuf:"varint,1,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`
 	Epoch         *Epoch                 `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	IsTargetLeft  *bool                  `protobuf:"varint,5,opt,name=is_target_left,json=isTargetLeft,proto3,oneof" json:"is_target_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MergingInto) Reset() {
 	*x = MergingInto{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[4]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +595,7 @@ func (x *MergingInto) String() string {
 func (*MergingInto) ProtoMessage() {}
 
 func (x *MergingInto) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[4]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +608,7 @@ func (x *MergingInto) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergingInto.ProtoReflect.Descriptor instead.
 func (*MergingInto) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{4}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MergingInto) GetShardId() uint64 {
@@ -570,6 +639,13 @@ func (x *MergingInto) GetTerm() uint64 {
 	return 0
 }
 
+func (x *MergingInto) GetIsTargetLeft() bool {
+	if x != nil && x.IsTargetLeft != nil {
+		return *x.IsTargetLeft
+	}
+	return false
+}
+
 type MergedShard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ShardId       uint64                 `protobuf:"varint,1,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`
@@ -580,7 +656,7 @@ type MergedShard struct {
 
 func (x *MergedShard) Reset() {
 	*x = MergedShard{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[5]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +668,7 @@ func (x *MergedShard) String() string {
 func (*MergedShard) ProtoMessage() {}
 
 func (x *MergedShard) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[5]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +681,7 @@ func (x *MergedShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergedShard.ProtoReflect.Descriptor instead.
 func (*MergedShard) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{5}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MergedShard) GetShardId() uint64 {
@@ -634,7 +710,7 @@ type ShardRoute struct {
 
 func (x *ShardRoute) Reset() {
 	*x = ShardRoute{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[6]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +722,7 @@ func (x *ShardRoute) String() string {
 func (*ShardRoute) ProtoMessage() {}
 
 func (x *ShardRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[6]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +735,7 @@ func (x *ShardRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRoute.ProtoReflect.Descriptor instead.
 func (*ShardRoute) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{6}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardRoute) GetShard() *Shard {
@@ -705,7 +781,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[7]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +793,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[7]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +806,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{7}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Keyspace) GetKeyspaceId() uint32 {
@@ -792,7 +868,7 @@ type KeyspaceLimits struct {
 
 func (x *KeyspaceLimits) Reset() {
 	*x = KeyspaceLimits{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[8]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +880,7 @@ func (x *KeyspaceLimits) String() string {
 func (*KeyspaceLimits) ProtoMessage() {}
 
 func (x *KeyspaceLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[8]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +893,7 @@ func (x *KeyspaceLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceLimits.ProtoReflect.Descriptor instead.
 func (*KeyspaceLimits) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{8}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KeyspaceLimits) GetStorageBytes() uint64 {
@@ -844,7 +920,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[9]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +932,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[9]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +945,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{9}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Label) GetKey() string {
@@ -909,7 +985,7 @@ type Store struct {
 
 func (x *Store) Reset() {
 	*x = Store{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[10]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +997,7 @@ func (x *Store) String() string {
 func (*Store) ProtoMessage() {}
 
 func (x *Store) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[10]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1010,7 @@ func (x *Store) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Store.ProtoReflect.Descriptor instead.
 func (*Store) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{10}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Store) GetStoreId() uint64 {
@@ -1052,7 +1128,7 @@ type VersionRange struct {
 
 func (x *VersionRange) Reset() {
 	*x = VersionRange{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[11]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1140,7 @@ func (x *VersionRange) String() string {
 func (*VersionRange) ProtoMessage() {}
 
 func (x *VersionRange) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[11]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1153,7 @@ func (x *VersionRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRange.ProtoReflect.Descriptor instead.
 func (*VersionRange) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{11}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VersionRange) GetMin() uint32 {
@@ -1104,7 +1180,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1192,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1205,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{12}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterVersion) GetActive() uint32 {
@@ -1168,16 +1244,26 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\aend_key\x18\x05 \x01(\fR\x06endKey\x12)\n" +
 	"\x05epoch\x18\x06 \x01(\v2\x13.skerry_go.v1.EpochR\x05epoch\x121\n" +
 	"\breplicas\x18\a \x03(\v2\x15.skerry_go.v1.ReplicaR\breplicas\x12.\n" +
-	"\x05merge\x18\b \x01(\v2\x18.skerry_go.v1.MergeStateR\x05merge\"n\n" +
+	"\x05merge\x18\b \x01(\v2\x18.skerry_go.v1.MergeStateR\x05merge\"\xad\x01\n" +
 	"\n" +
 	"MergeState\x12-\n" +
 	"\x04into\x18\x01 \x01(\v2\x19.skerry_go.v1.MergingIntoR\x04into\x121\n" +
-	"\x06merged\x18\x02 \x03(\v2\x19.skerry_go.v1.MergedShardR\x06merged\"}\n" +
+	"\x06merged\x18\x02 \x03(\v2\x19.skerry_go.v1.MergedShardR\x06merged\x123\n" +
+	"\x05marks\x18\x03 \x01(\v2\x18.skerry_go.v1.BoundMarksH\x00R\x05marks\x88\x01\x01B\b\n" +
+	"\x06_marks\"c\n" +
+	"\n" +
+	"BoundMarks\x12\x1b\n" +
+	"\tmerged_at\x18\x01 \x01(\x04R\bmergedAt\x12\x1d\n" +
+	"\n" +
+	"start_mark\x18\x02 \x01(\x04R\tstartMark\x12\x19\n" +
+	"\bend_mark\x18\x03 \x01(\x04R\aendMark\"\xbb\x01\n" +
 	"\vMergingInto\x12\x19\n" +
 	"\bshard_id\x18\x01 \x01(\x04R\ashardId\x12)\n" +
 	"\x05epoch\x18\x02 \x01(\v2\x13.skerry_go.v1.EpochR\x05epoch\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"B\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12)\n" +
+	"\x0eis_target_left\x18\x05 \x01(\bH\x00R\fisTargetLeft\x88\x01\x01B\x11\n" +
+	"\x0f_is_target_left\"B\n" +
 	"\vMergedShard\x12\x19\n" +
 	"\bshard_id\x18\x01 \x01(\x04R\ashardId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"\x9f\x01\n" +
@@ -1270,7 +1356,7 @@ func file_skerry_go_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_skerry_go_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_skerry_go_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_skerry_go_v1_meta_proto_goTypes = []any{
 	(ReplicaRole)(0),       // 0: skerry_go.v1.ReplicaRole
 	(Partitioning)(0),      // 1: skerry_go.v1.Partitioning
@@ -1280,15 +1366,16 @@ var file_skerry_go_v1_meta_proto_goTypes = []any{
 	(*Replica)(nil),        // 5: skerry_go.v1.Replica
 	(*Shard)(nil),          // 6: skerry_go.v1.Shard
 	(*MergeState)(nil),     // 7: skerry_go.v1.MergeState
-	(*MergingInto)(nil),    // 8: skerry_go.v1.MergingInto
-	(*MergedShard)(nil),    // 9: skerry_go.v1.MergedShard
-	(*ShardRoute)(nil),     // 10: skerry_go.v1.ShardRoute
-	(*Keyspace)(nil),       // 11: skerry_go.v1.Keyspace
-	(*KeyspaceLimits)(nil), // 12: skerry_go.v1.KeyspaceLimits
-	(*Label)(nil),          // 13: skerry_go.v1.Label
-	(*Store)(nil),          // 14: skerry_go.v1.Store
-	(*VersionRange)(nil),   // 15: skerry_go.v1.VersionRange
-	(*ClusterVersion)(nil), // 16: skerry_go.v1.ClusterVersion
+	(*BoundMarks)(nil),     // 8: skerry_go.v1.BoundMarks
+	(*MergingInto)(nil),    // 9: skerry_go.v1.MergingInto
+	(*MergedShard)(nil),    // 10: skerry_go.v1.MergedShard
+	(*ShardRoute)(nil),     // 11: skerry_go.v1.ShardRoute
+	(*Keyspace)(nil),       // 12: skerry_go.v1.Keyspace
+	(*KeyspaceLimits)(nil), // 13: skerry_go.v1.KeyspaceLimits
+	(*Label)(nil),          // 14: skerry_go.v1.Label
+	(*Store)(nil),          // 15: skerry_go.v1.Store
+	(*VersionRange)(nil),   // 16: skerry_go.v1.VersionRange
+	(*ClusterVersion)(nil), // 17: skerry_go.v1.ClusterVersion
 }
 var file_skerry_go_v1_meta_proto_depIdxs = []int32{
 	0,  // 0: skerry_go.v1.Replica.role:type_name -> skerry_go.v1.ReplicaRole
@@ -1296,20 +1383,21 @@ var file_skerry_go_v1_meta_proto_depIdxs = []int32{
 	4,  // 2: skerry_go.v1.Shard.epoch:type_name -> skerry_go.v1.Epoch
 	5,  // 3: skerry_go.v1.Shard.replicas:type_name -> skerry_go.v1.Replica
 	7,  // 4: skerry_go.v1.Shard.merge:type_name -> skerry_go.v1.MergeState
-	8,  // 5: skerry_go.v1.MergeState.into:type_name -> skerry_go.v1.MergingInto
-	9,  // 6: skerry_go.v1.MergeState.merged:type_name -> skerry_go.v1.MergedShard
-	4,  // 7: skerry_go.v1.MergingInto.epoch:type_name -> skerry_go.v1.Epoch
-	6,  // 8: skerry_go.v1.ShardRoute.shard:type_name -> skerry_go.v1.Shard
-	1,  // 9: skerry_go.v1.Keyspace.partitioning:type_name -> skerry_go.v1.Partitioning
-	2,  // 10: skerry_go.v1.Keyspace.state:type_name -> skerry_go.v1.KeyspaceState
-	12, // 11: skerry_go.v1.Keyspace.limits:type_name -> skerry_go.v1.KeyspaceLimits
-	13, // 12: skerry_go.v1.Store.labels:type_name -> skerry_go.v1.Label
-	3,  // 13: skerry_go.v1.Store.state:type_name -> skerry_go.v1.StoreState
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	9,  // 5: skerry_go.v1.MergeState.into:type_name -> skerry_go.v1.MergingInto
+	10, // 6: skerry_go.v1.MergeState.merged:type_name -> skerry_go.v1.MergedShard
+	8,  // 7: skerry_go.v1.MergeState.marks:type_name -> skerry_go.v1.BoundMarks
+	4,  // 8: skerry_go.v1.MergingInto.epoch:type_name -> skerry_go.v1.Epoch
+	6,  // 9: skerry_go.v1.ShardRoute.shard:type_name -> skerry_go.v1.Shard
+	1,  // 10: skerry_go.v1.Keyspace.partitioning:type_name -> skerry_go.v1.Partitioning
+	2,  // 11: skerry_go.v1.Keyspace.state:type_name -> skerry_go.v1.KeyspaceState
+	13, // 12: skerry_go.v1.Keyspace.limits:type_name -> skerry_go.v1.KeyspaceLimits
+	14, // 13: skerry_go.v1.Store.labels:type_name -> skerry_go.v1.Label
+	3,  // 14: skerry_go.v1.Store.state:type_name -> skerry_go.v1.StoreState
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_v1_meta_proto_init() }
@@ -1317,15 +1405,17 @@ func file_skerry_go_v1_meta_proto_init() {
 	if File_skerry_go_v1_meta_proto != nil {
 		return
 	}
-	file_skerry_go_v1_meta_proto_msgTypes[7].OneofWrappers = []any{}
-	file_skerry_go_v1_meta_proto_msgTypes[10].OneofWrappers = []any{}
+	file_skerry_go_v1_meta_proto_msgTypes[3].OneofWrappers = []any{}
+	file_skerry_go_v1_meta_proto_msgTypes[5].OneofWrappers = []any{}
+	file_skerry_go_v1_meta_proto_msgTypes[8].OneofWrappers = []any{}
+	file_skerry_go_v1_meta_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_v1_meta_proto_rawDesc), len(file_skerry_go_v1_meta_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -227,6 +227,16 @@ class BatchResult(_message.Message):
     run: RunResult
     def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[Error, _Mapping]] = ..., write: _Optional[_Union[WriteResult, _Mapping]] = ..., get: _Optional[_Union[ValueResult, _Mapping]] = ..., exists: _Optional[bool] = ..., rows: _Optional[_Union[RowsResult, _Mapping]] = ..., watch: _Optional[_Union[WatchResult, _Mapping]] = ..., copy: _Optional[_Union[CopyPage, _Mapping]] = ..., history: _Optional[_Union[HistoryResult, _Mapping]] = ..., read_snapshot: _Optional[_Union[ReadSnapshotResult, _Mapping]] = ..., run: _Optional[_Union[RunResult, _Mapping]] = ...) -> None: ...
 
+class BoundMarks(_message.Message):
+    __slots__ = ("merged_at", "start_mark", "end_mark")
+    MERGED_AT_FIELD_NUMBER: _ClassVar[int]
+    START_MARK_FIELD_NUMBER: _ClassVar[int]
+    END_MARK_FIELD_NUMBER: _ClassVar[int]
+    merged_at: int
+    start_mark: int
+    end_mark: int
+    def __init__(self, merged_at: _Optional[int] = ..., start_mark: _Optional[int] = ..., end_mark: _Optional[int] = ...) -> None: ...
+
 class ChangeRecord(_message.Message):
     __slots__ = ("revision", "key", "row", "end_key")
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -722,12 +732,14 @@ class MemberList(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[MemberAddress, _Mapping]]] = ..., version: _Optional[int] = ..., next_member_id: _Optional[int] = ..., transport_id: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class MergeState(_message.Message):
-    __slots__ = ("into", "merged")
+    __slots__ = ("into", "merged", "marks")
     INTO_FIELD_NUMBER: _ClassVar[int]
     MERGED_FIELD_NUMBER: _ClassVar[int]
+    MARKS_FIELD_NUMBER: _ClassVar[int]
     into: MergingInto
     merged: _containers.RepeatedCompositeFieldContainer[MergedShard]
-    def __init__(self, into: _Optional[_Union[MergingInto, _Mapping]] = ..., merged: _Optional[_Iterable[_Union[MergedShard, _Mapping]]] = ...) -> None: ...
+    marks: BoundMarks
+    def __init__(self, into: _Optional[_Union[MergingInto, _Mapping]] = ..., merged: _Optional[_Iterable[_Union[MergedShard, _Mapping]]] = ..., marks: _Optional[_Union[BoundMarks, _Mapping]] = ...) -> None: ...
 
 class MergedShard(_message.Message):
     __slots__ = ("shard_id", "version")
@@ -738,16 +750,18 @@ class MergedShard(_message.Message):
     def __init__(self, shard_id: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class MergingInto(_message.Message):
-    __slots__ = ("shard_id", "epoch", "index", "term")
+    __slots__ = ("shard_id", "epoch", "index", "term", "is_target_left")
     SHARD_ID_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
+    IS_TARGET_LEFT_FIELD_NUMBER: _ClassVar[int]
     shard_id: int
     epoch: Epoch
     index: int
     term: int
-    def __init__(self, shard_id: _Optional[int] = ..., epoch: _Optional[_Union[Epoch, _Mapping]] = ..., index: _Optional[int] = ..., term: _Optional[int] = ...) -> None: ...
+    is_target_left: bool
+    def __init__(self, shard_id: _Optional[int] = ..., epoch: _Optional[_Union[Epoch, _Mapping]] = ..., index: _Optional[int] = ..., term: _Optional[int] = ..., is_target_left: _Optional[bool] = ...) -> None: ...
 
 class MirrorClaim(_message.Message):
     __slots__ = ("epoch", "session_id")
