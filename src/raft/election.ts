@@ -13,12 +13,12 @@ import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } fro
 const scanBytesMax = 1024 * 1024;
 
 /** Starts an election if this replica may campaign. `transfer` is true if the leader requested it. */
-export function maybeCampaign(core: Core, transfer: boolean): void {
+export function maybeCampaign(core: Core, transfer: boolean, skipsPreVote: boolean = transfer): void {
   if (core.role === 'leader' || !core.isPromotable()) return;
   // A candidate votes for itself, which would break a promise to a leader.
   if (!transfer && leaderLeaseLeft(core) > 0) return;
   if (hasUnappliedConfChange(core)) return;
-  if (core.config.preVote && !transfer) {
+  if (core.config.preVote && !skipsPreVote) {
     becomePreCandidate(core);
     requestVotes(core, MsgType.MsgPreVote, 0);
   } else campaign(core, transfer);

@@ -2,7 +2,7 @@ import { checkConfig, type RaftSettings, type ReplicaStart } from './config.js';
 import { encodeConfChange, type ConfChange } from './confchange/conf_change.js';
 import { Core } from './core.js';
 import { maybeCampaign, leaderLeaseLeft } from './election.js';
-import { broadcastHeartbeat, fillWindows } from './replication.js';
+import { broadcastAppend, broadcastHeartbeat, fillWindows } from './replication.js';
 import { isJoint } from './confchange/conf_state.js';
 import { applyConfChange, onApplied } from './confchange/apply_conf_change.js';
 import { EntryType, MsgType, newMessage, none } from './message.js';
@@ -79,15 +79,23 @@ export class RawNode {
     this.#core.log.maybeCommit(index, term);
   }
 
+  /** On the leader, sends the commit index to the other members without waiting for the next append. */
+  announceCommit(): void {
+    if (this.role === 'leader') broadcastAppend(this.#core, this.#core.leading());
+  }
+
   /** Advances time by one tick. Returns true if a timer fired, in which case there may be a Ready. */
   tick(): boolean {
     return tick(this.#core);
   }
 
-  /** Campaigns as if the election timer had fired, under the same preconditions. */
-  campaign(): void {
+  /**
+   * Campaigns as if the election timer had fired, under the same preconditions. The first election of a group
+   * has no leader to disturb, so it saves the round trip of PreVote.
+   */
+  campaign(isFirstElection = false): void {
     this.#core.electionElapsed = 0;
-    maybeCampaign(this.#core, false);
+    maybeCampaign(this.#core, false, isFirstElection);
   }
 
   /**

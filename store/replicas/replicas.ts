@@ -12,7 +12,7 @@ import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaDataLostError } from '../../src/consensus/host/replica/prepare_log.js';
 import { CommittedConflictError } from '../../src/raft/committed_conflict.js';
-import { type Message, MsgType } from '../../src/raft/message.js';
+import { isVoteRequest, type Message } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';
@@ -44,7 +44,7 @@ type PresentEntry =
       readonly machine: ShardStateMachine;
       leaderlessSinceMs: number | null;
     }
-  /** A leader's message triggered its creation, and its record is being written. */
+  /** A message from its group triggered its creation, and its record is being written. */
   | { readonly kind: 'arriving'; readonly replicaId: number }
   /** Reserved for a replica whose peer is about to be started. */
   | { readonly kind: 'reserved'; readonly replicaId: number }
@@ -105,7 +105,7 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  *
  *   placement creates a shard ─┐
  *   a split's right-hand side ─┼─▶ running ──removed, destroyed──▶ tombstone
- *   a leader's first message ──┘      │   or merged into a neighbour  ▲
+ *   its group's first message ─┘      │   or merged into a neighbour  ▲
  *                                     └─data is corrupt────▶ quarantined ──replaced by placement
  *          an installation that cannot be finished ──────────────▲
  *
@@ -148,7 +148,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
    * installation begins and the range moves to `ranges`. It expires if the transfer never completes.
    */
   readonly #claims = new Map<number, { readonly range: Shard; readonly untilMs: number }>();
-  /** Replicas that are being created for a leader's first message, until their records are synced. */
+  /** Replicas that are being created for their group's first message, until their records are synced. */
   #arrivals: Arrival[] = [];
 
   constructor(options: ReplicasOptions) {
@@ -443,6 +443,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.ranges.set(child.shard);
     // The parent serves fewer keys from now on.
     this.group(child.parentShardId)?.invalidateLease();
+    // The other stores must apply the split before the new half can commit anything.
+    this.group(child.parentShardId)?.announceCommit();
     const begin = async (): Promise<void> => {
       await this.engine.sync();
       const campaign = this.group(child.parentShardId)?.isLeader() ?? false;
@@ -480,16 +482,15 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   // Calls from the host.
 
   /**
-   * Creates an uninitialized replica when a leader sends a message to an unknown shard. The replica starts
-   * once its record is synced. The message itself is dropped, because the leader will retransmit.
+   * Creates an uninitialized replica when a leader or a candidate sends a message to an unknown shard. The
+   * replica starts once its record is synced.
    */
   unknownGroup(fromHost: number, groupId: number, message: Message): void {
-    const fromLeader =
-      message.type === MsgType.MsgApp || message.type === MsgType.MsgHeartbeat || message.type === MsgType.MsgSnap;
     const existing = this.#entries.get(groupId);
-    if (!fromLeader || message.to === 0 || (existing?.replicaId ?? 0) > message.to) return;
+    if (message.to === 0 || (existing?.replicaId ?? 0) > message.to) return;
     if (existing?.replicaId === message.to) {
-      if (existing.kind === 'tombstone') {
+      // A candidate may have an old configuration, so only a leader shows that the replica is a member.
+      if (existing.kind === 'tombstone' && !isVoteRequest(message)) {
         this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });
       }
       return;
@@ -519,7 +520,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       const { shardId, replicaId, shard } = machine;
       this.#options.logger.info(
         { shardId, replicaId, fromHost },
-        'creating a replica at the request of a leader on another store',
+        'creating a replica at the request of another store',
       );
       batch.put(replicaKey(shardId), encodeReplicaRecord({ replicaId, state: ReplicaState.UNINITIALIZED, shard }));
     }
@@ -570,7 +571,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 }
 
-/** True when the replica is known only from a leader's messages. */
+/** True when the replica is known only from the messages of its group. */
 function isUninitialized(entry: ReplicaEntry): boolean {
   return entry.kind === 'arriving' || (entry.kind === 'running' && entry.machine.phase === 'uninitialized');
 }

@@ -125,7 +125,7 @@ export const transfer: readonly Mutant[] = [
     'thesis §3.10, §9.6: voters that hear the leader refuse those',
     'transfer',
     'election',
-    'if (core.config.preVote && !transfer) {',
+    'if (core.config.preVote && !skipsPreVote) {',
     'if (core.config.preVote) {',
   ),
   mutant(

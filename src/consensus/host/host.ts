@@ -77,6 +77,10 @@ export interface Group<Result = unknown> {
   invalidateLease(): void;
   /** Commits an entry that another group's log proves to be committed. Ignored if this replica lacks it. */
   learnCommit(index: number, term: number): void;
+  /** On the leader, sends the commit index now instead of with the next append or heartbeat. */
+  announceCommit(): void;
+  /** False only if this replica has certainly never granted a vote, not even before a restart. */
+  mayHaveVoted(): boolean;
   status(): GroupStatus;
 }
 
@@ -273,10 +277,10 @@ export interface ClockExchange {
 export interface HostCallbacks {
   readonly clock?: ClockExchange;
   /**
-   * Called when a MsgApp, MsgHeartbeat or MsgSnap arrives for a group that has no replica here, or for a
+   * Called when a leader's message or a vote request arrives for a group that has no replica here, or for a
    * newer replica id than the local one. The latter means that the local replica was removed while this host
    * was disconnected. The store may remove it and add an uninitialized group. A group added during this call
-   * receives the message; otherwise the sender retries.
+   * receives the message. Otherwise a leader retries, and a vote request waits briefly (early_votes.ts).
    */
   unknownGroup(fromHost: number, groupId: number, message: Message): void;
   /**

@@ -3,10 +3,11 @@ import { assert } from '../../base/assert.js';
 import type { DiskSpaceLevel } from '../../base/disk.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
-import { MsgType, type Message } from '../../raft/message.js';
+import { isVoteRequest, MsgType, type Message } from '../../raft/message.js';
 import { noCounts, type Group, type GroupSpec, type MultiRaftStats } from './host.js';
 import { isRunning, type HostContext, type MultiRaftConfig } from './host_context.js';
 import { EarlyCampaigns } from './liveness/early_campaigns.js';
+import { EarlyVotes } from './liveness/early_votes.js';
 import { HostLiveness } from './liveness/host_liveness.js';
 import { HostLeaseClock } from './liveness/lease_clock.js';
 import { DiskHealthMonitor } from './liveness/disk_health_monitor.js';
@@ -33,6 +34,7 @@ export class MultiRaft<Result = unknown> {
   readonly #peers = new Map<number, Peer<Result>>();
   readonly #parts: PeerParts;
   readonly #campaigns: EarlyCampaigns;
+  readonly #earlyVotes: EarlyVotes;
   readonly #forwarding: Forwarding;
   readonly #compactor: Compactor;
   readonly #inbound: Inbound;
@@ -68,7 +70,8 @@ export class MultiRaft<Result = unknown> {
     const campaigns = (this.#campaigns = new EarlyCampaigns(host, liveness, this.#peers));
     const forwarding = (this.#forwarding = new Forwarding(host));
     this.#compactor = new Compactor(host, liveness, this.#peers);
-    this.#ticking = [writer, apply, liveness, diskMonitor, campaigns, forwarding, this.#compactor, outbox];
+    const earlyVotes = (this.#earlyVotes = new EarlyVotes(host));
+    this.#ticking = [writer, apply, liveness, diskMonitor, campaigns, earlyVotes, forwarding, this.#compactor, outbox];
     this.#inbound = new Inbound({ ...this.#parts, campaigns, forwarding, peers: this.#peers, peerFor: this.#peerFor });
   }
 
@@ -129,6 +132,7 @@ export class MultiRaft<Result = unknown> {
     const peer = new Peer(this.#parts, placed, log, isNew);
     this.#peers.set(groupId, peer);
     if (spec.campaign === true) this.#campaigns.first(peer);
+    this.#earlyVotes.deliverTo(peer);
     await synced;
     return peer;
   }
@@ -214,15 +218,16 @@ export class MultiRaft<Result = unknown> {
    * increase and are never reused (INV-43), so a higher id means that the local replica is stale.
    */
   readonly #peerFor = (fromHost: number, groupId: number, message: Message): Peer<Result> | null => {
-    const { type, to } = message;
+    const { to } = message;
     const existing = this.#peers.get(groupId);
     if (existing?.replicaId === to) return existing;
     if (existing !== undefined && to < existing.replicaId) return null;
-    if (type !== MsgType.MsgApp && type !== MsgType.MsgHeartbeat && type !== MsgType.MsgSnap) return null;
-    if (this.#removing.has(groupId)) return null;
+    if (!createsReplica(message) || this.#removing.has(groupId)) return null;
     this.#host.callbacks.unknownGroup(fromHost, groupId, message);
     const added = this.#peers.get(groupId);
-    return added?.replicaId === to ? added : null;
+    if (added?.replicaId === to) return added;
+    if (isVoteRequest(message)) this.#earlyVotes.hold(fromHost, groupId, message);
+    return null;
   };
 
   /** Stops a group that lost data or was contradicted. The log keeps its entries and its `damaged` mark. */
@@ -291,6 +296,15 @@ export class MultiRaft<Result = unknown> {
     };
     return host;
   }
+}
+
+/**
+ * Whether a message may create the replica to which it is addressed. A vote request must, because a host that
+ * missed the creation of a group can be a part of its only majority (rule 4 of shard_lifecycle.ts).
+ */
+function createsReplica(message: Message): boolean {
+  const { type } = message;
+  return type === MsgType.MsgApp || type === MsgType.MsgHeartbeat || type === MsgType.MsgSnap || isVoteRequest(message);
 }
 
 /** V8's largest small integer. A single larger context would make V8 box that field in all messages. */

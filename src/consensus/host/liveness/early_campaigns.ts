@@ -74,7 +74,8 @@ export class EarlyCampaigns {
 
   /** Makes the first leader of a new group campaign in the next turn. */
   first(peer: AnyPeer): void {
-    peer.campaign();
+    // A later term shows that another replica has campaigned before this one started.
+    peer.campaign(peer.term() === peer.appliedTerm);
     const dueTick = this.#host.tick + rankTicks;
     this.#planned.set(peer, {
       dueTick,

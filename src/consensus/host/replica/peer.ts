@@ -219,10 +219,10 @@ export class Peer<Result> implements Group<Result>, Replica {
     return false;
   }
 
-  campaign(): void {
+  campaign(isFirstElection = false): void {
     if (!this.#isOpen() || this.#host.diskStalled) return;
     this.#use();
-    this.core.campaign();
+    this.core.campaign(isFirstElection);
   }
 
   invalidateLease(): void {
@@ -233,6 +233,16 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (!this.#isOpen()) return;
     this.#use();
     this.core.learnCommit(index, term);
+  }
+
+  announceCommit(): void {
+    if (!this.#isOpen()) return;
+    this.#use();
+    this.core.announceCommit();
+  }
+
+  mayHaveVoted(): boolean {
+    return this.storage.mayHaveVoted;
   }
 
   /** Returns the status for diagnostics and placement. It visits all members, so avoid it on the hot path. */

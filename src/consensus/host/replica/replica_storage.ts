@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.js';
 import { appendCompact } from '../../../base/short_list.js';
-import type { ConfState, LogEntry, HardState, SnapshotMeta } from '../../../raft/message.js';
+import { MsgType } from '../../../raft/message.js';
+import type { ConfState, LogEntry, HardState, Message, SnapshotMeta } from '../../../raft/message.js';
 import type { Ready } from '../../../raft/ready.js';
 import type { EntriesUnavailable, RaftStorage } from '../../../raft/storage.js';
 import { RaftLogError } from '../../log/log_error.js';
@@ -33,6 +34,7 @@ export class ReplicaStorage implements RaftStorage {
   /** The latest hard state. Only its commit index may be newer than what was written to the log. */
   #hardState: HardState;
   #commitUnwritten = false;
+  #mayHaveVoted: boolean;
   /** The Readys that arrived while a snapshot was being installed. */
   #waiting: Ready[] = [];
   #staged: StagedForInstall | null = null;
@@ -43,6 +45,13 @@ export class ReplicaStorage implements RaftStorage {
     this.#parts = parts;
     this.#log = log;
     this.#hardState = log.hardState ?? { term: 0, vote: 0, commit: 0 };
+    // The log keeps only the vote of the latest term.
+    this.#mayHaveVoted = this.#hardState.term > 0;
+  }
+
+  /** A vote is sent only after its Ready has passed through here. */
+  get mayHaveVoted(): boolean {
+    return this.#mayHaveVoted;
   }
 
   initialState(): { hardState: HardState | null; confState: ConfState } {
@@ -133,6 +142,7 @@ export class ReplicaStorage implements RaftStorage {
 
   /** Persists a Ready's hard state, entries and snapshot. */
   append(ready: Ready): void {
+    this.#mayHaveVoted ||= ready.messagesAfterSync.some(grantsVote);
     if (this.#installing !== null) this.#waiting.push(ready);
     else if (ready.snapshot === null) this.#write(ready, null);
     else this.#install(ready, ready.snapshot);
@@ -199,4 +209,8 @@ export class ReplicaStorage implements RaftStorage {
     this.#staged = null;
     if (staged !== null) this.#parts.receiver.discard(staged);
   }
+}
+
+function grantsVote({ type, reject }: Message): boolean {
+  return type === MsgType.MsgVoteResp && !reject;
 }
