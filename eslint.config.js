@@ -1,5 +1,6 @@
 // The lint rules that enforce the architecture: which directories are pure, and which imports are allowed.
 import tseslint from 'typescript-eslint';
+import { exactPowers } from './scripts/exact_powers.js';
 import { layers } from './scripts/layers.js';
 
 const pureFolders = ['src/base', 'src/model', 'src/raft', 'src/net/wire', 'placement/state', 'placement/planning'];
@@ -160,7 +161,7 @@ const looseAssertions = [
 export default tseslint.config(
   {
     files: ['**/*.{ts,tsx}'],
-    plugins: { skerry: { rules: { 'hash-private': hashPrivate, layers } } },
+    plugins: { skerry: { rules: { 'hash-private': hashPrivate, 'exact-powers': exactPowers, layers } } },
     rules: { 'skerry/hash-private': 'error' },
   },
   { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/gen/**', 'bench-results/**'] },
@@ -212,6 +213,7 @@ export default tseslint.config(
     rules: { 'no-restricted-syntax': ['error', ...noIo], 'no-restricted-globals': ['error', ...noGlobals] },
   },
   { files: ['{src,store,placement}/**/*.{ts,tsx}'], rules: { 'skerry/layers': 'error' } },
+  { files: ['{src,store,placement,test/sim}/**/*.ts'], rules: { 'skerry/exact-powers': 'error' } },
   ...forbiddenPackages,
   {
     files: ['src/tools/dashboard/**/*.{ts,tsx}'],

@@ -2,7 +2,11 @@
 const bucketCount = 32;
 
 /** Upper bounds in milliseconds, from 0.25 ms to 11.6 s. Longer durations go into an overflow bucket. */
-export const delayBoundsMs: readonly number[] = Array.from({ length: bucketCount }, (_, n) => 2 ** (n / 2) / 4);
+export const delayBoundsMs: readonly number[] = Array.from(
+  { length: bucketCount },
+  // A fractional power differs in its last bit between versions of V8, and placement stores these numbers.
+  (_, n) => ((1 << (n >> 1)) * (n % 2 === 0 ? 1 : Math.SQRT2)) / 4,
+);
 
 /** Adds the buckets of one store to a sum. */
 export function addDelays(sum: number[], buckets: readonly number[]): void {

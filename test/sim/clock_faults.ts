@@ -3,6 +3,7 @@ import { Prng } from '../../src/base/prng.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { clockAgreementMs, clockCheckMs, slewRate } from '../../store/clock/limits.js';
 import type { SimCluster } from './cluster.js';
+import { drawMagnitude } from './draws.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 
@@ -115,7 +116,7 @@ export class ClockFaults {
 
   /** Every order of magnitude is equally likely, in both directions. */
   #drawError(minDelayMs: number): number {
-    const errorMs = Math.round(minDelayMs * (errorMsMax / minDelayMs) ** this.#prng.random());
+    const errorMs = drawMagnitude(this.#prng, minDelayMs, errorMsMax);
     return this.#prng.chance(0.5) ? errorMs : -errorMs;
   }
 }

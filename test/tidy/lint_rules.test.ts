@@ -8,7 +8,13 @@ import tseslint from 'typescript-eslint';
  * Tests each architectural restriction in eslint.config.js with code that violates it. Only these rules run,
  * without type information.
  */
-const wallRules = ['skerry/layers', 'no-restricted-imports', 'no-restricted-syntax', 'no-restricted-globals'];
+const wallRules = [
+  'skerry/exact-powers',
+  'skerry/layers',
+  'no-restricted-imports',
+  'no-restricted-syntax',
+  'no-restricted-globals',
+];
 
 const { default: config } = (await import(pathToFileURL(resolve('eslint.config.js')).href)) as {
   default: readonly Linter.Config[];
@@ -185,4 +191,13 @@ t.test('class members are #private, and only a constructor has the private modif
     linter.verify(`class A { ${member} }`, [typeScript, ...rule], { filename: 'store/a.ts' }).map((m) => m.ruleId);
   for (const member of ['private a = 1;', 'private a() {}']) t.strictSame(violations(member), ['skerry/hash-private']);
   for (const member of ['#a = 1;', 'private constructor() {}']) t.strictSame(violations(member), []);
+});
+
+t.test('code that the simulator runs has no fractional power', async (t) => {
+  for (const file of ['src/model/x.ts', 'store/x.ts', 'test/sim/x.ts']) {
+    for (const code of ['2 ** (n / 2)', '0.5 ** n', 'Math.SQRT2 ** n', 'n ** prng.random()', 'Math.pow(n, -1.5)']) {
+      t.strictSame(broken(file, code), ['skerry/exact-powers'], `${file}: ${code}`);
+    }
+    t.strictSame(broken(file, '2 ** Math.floor(n / 2) + 2 ** Math.min(n, 30) / 4'), []);
+  }
 });

@@ -2,6 +2,7 @@ import { holdTtlMsMax } from '../../../src/base/limits.js';
 import { Prng } from '../../../src/base/prng.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import type { SimCluster } from '../cluster.js';
+import { drawMagnitude } from '../draws.js';
 import type { Plan } from '../plan.js';
 import type { SimClock } from '../sim_clock.js';
 import { audit } from './audit.js';
@@ -120,7 +121,7 @@ export class Ageing {
     const { least, most } = pauseMs;
     // The readers of the change log rely on their hold.
     const longest = this.#plan.retainMs === 0 ? most : holdTtlMsMax / (pausesMax + 1);
-    const ms = Math.round(least * (longest / least) ** this.#prng.random());
+    const ms = drawMagnitude(this.#prng, least, longest);
     const asleep = this.#cluster.machines.filter(
       ({ runtime }) => runtime?.isPaused === false && this.#prng.chance(0.3),
     );
