@@ -16,7 +16,7 @@ export class Prng {
 
   /** An unsigned 32-bit integer. */
   nextU32(): number {
-    const [a = 0, b = 0, c = 0, d = 0] = this.#s;
+    const { 0: a = 0, 1: b = 0, 2: c = 0, 3: d = 0 } = this.#s;
     const m = Math.imul(b, 5);
     const result = Math.imul((m << 7) | (m >>> 25), 9) >>> 0;
     const t = b << 9;

@@ -1,7 +1,8 @@
 import { realNowMs, realTimers, realWallMs } from '../../base/real_time.js';
 import type { TimerHandle } from '../../base/runtime.js';
 import { earlyMs, lateMs } from '../limits.js';
-import { type Timer, VirtualClock } from './virtual_runtime.js';
+import type { Timer } from './timer_heap.js';
+import { VirtualClock } from './virtual_runtime.js';
 
 /**
  * The virtual time that may pass before follow(). Wall clocks start this far behind, so that they do not have
@@ -115,12 +116,12 @@ export class LiveClock extends VirtualClock {
       await this.settle();
       if (this.now >= catchUpToMs) liveTime.release(this);
       const dueMs = this.#dueMs();
-      const timer = this.timers.minKey();
+      const timer = this.timers.first();
       if (timer === undefined || timer.atMs > dueMs + earlyMs) {
         this.now = Math.max(this.now, dueMs);
         return;
       }
-      this.timers.delete(timer);
+      this.timers.removeFirst();
       if (timer.cancelled) continue;
       if (this.now >= catchUpToMs && dueMs - timer.atMs > lateMs) {
         catchUpToMs = dueMs;
@@ -133,7 +134,7 @@ export class LiveClock extends VirtualClock {
 
   #arm(): void {
     if (this.#originMs === null || this.#pass !== null) return;
-    const atMs = this.immediates.length > 0 ? -Infinity : (this.timers.minKey()?.atMs ?? Infinity);
+    const atMs = this.immediates.length > 0 ? -Infinity : (this.timers.first()?.atMs ?? Infinity);
     if (atMs >= this.#wakeAtMs) return;
     this.#disarm();
     this.#wakeAtMs = atMs;

@@ -30,9 +30,21 @@ class Inode {
   unsynced: Write[] = [];
 }
 
+/** The buffers that are followed by zeros which nothing else uses. */
+const growable = new WeakSet<Buffer>();
+
+/** Reserves twice the length, so that appends do not copy the whole file each time. */
+function grow(content: Buffer, length: number): Buffer {
+  const hasCapacity = growable.delete(content) && length <= content.buffer.byteLength;
+  const grown = Buffer.from(hasCapacity ? content.buffer : new ArrayBuffer(length + content.length), 0, length);
+  if (!hasCapacity) content.copy(grown);
+  growable.add(grown);
+  return grown;
+}
+
 function applyTo(content: Buffer, change: Write): Buffer {
   const end = change.position + change.bytes.length;
-  const target = end > content.length ? Buffer.concat([content, Buffer.alloc(end - content.length)]) : content;
+  const target = end > content.length ? grow(content, end) : content;
   change.bytes.copy(target, change.position);
   return target;
 }
@@ -165,6 +177,7 @@ export class MemoryDisk implements Disk {
   /** Syncs a file and returns its buffer. Changing the buffer changes the file durably. */
   contents(path: string): Buffer {
     const inode = this.#inode(path);
+    growable.delete(inode.current);
     inode.durable = inode.current;
     inode.unsynced = [];
     return inode.current;

@@ -1,21 +1,7 @@
 import { realTimers } from '../../base/real_time.js';
-import { BTree } from '../../base/btree.js';
 import { Prng } from '../../base/prng.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-
-export interface Timer {
-  readonly atMs: number;
-  readonly sequence: number;
-  readonly fn: () => void;
-  cancelled: boolean;
-}
-
-/** The BTree methods used here. The package's own type does not resolve under every module resolution. */
-interface Timers {
-  minKey(): Timer | undefined;
-  set(timer: Timer, isPresent: true): boolean;
-  delete(timer: Timer): boolean;
-}
+import { type Timer, TimerHeap } from './timer_heap.js';
 
 /**
  * A clock for virtual time. Events run only inside advance() and settle(). Timers fire in time order. After
@@ -24,10 +10,7 @@ interface Timers {
 export class VirtualClock {
   protected now = 0;
   #sequence = 0;
-  /** Ordered by due time, then by creation. */
-  protected readonly timers: Timers = new BTree([], (a: Timer, b: Timer) => {
-    return a.atMs - b.atMs || a.sequence - b.sequence;
-  });
+  protected readonly timers = new TimerHeap();
   protected immediates: (() => void)[] = [];
   /** The wall time at virtual time 0, in ms since the Unix epoch. */
   wallOriginMs = 1_700_000_000_000;
@@ -40,7 +23,7 @@ export class VirtualClock {
 
   addTimer(delayMs: number, fn: () => void): Timer {
     const timer = { atMs: this.now + Math.max(0, delayMs), sequence: this.#sequence++, fn, cancelled: false };
-    this.timers.set(timer, true);
+    this.timers.add(timer);
     return timer;
   }
 
@@ -70,8 +53,8 @@ export class VirtualClock {
   async advance(ms: number): Promise<void> {
     const end = this.now + ms;
     await this.settle();
-    for (let timer = this.timers.minKey(); timer !== undefined && timer.atMs <= end; timer = this.timers.minKey()) {
-      this.timers.delete(timer);
+    for (let timer = this.timers.first(); timer !== undefined && timer.atMs <= end; timer = this.timers.first()) {
+      this.timers.removeFirst();
       if (timer.cancelled) continue;
       this.now = Math.max(this.now, timer.atMs);
       timer.fn();
