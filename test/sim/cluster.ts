@@ -23,6 +23,10 @@ export class SimCluster extends MachineCluster {
   #outdatedSeeds: string[] | null = null;
   /** How often placement has been recovered. */
   placementRecoveries = 0;
+  /** The id of the keyspace that begin() has created. */
+  keyspaceId = 0;
+  /** The stores whose data a fault has corrupted. Only they may quarantine a replica. */
+  readonly corruptedStoreIds = new Set<number>();
 
   /** The machines that faults can affect. Removed placement members are excluded. */
   get machines(): (StoreMachine | PlacementMachine)[] {
@@ -59,6 +63,7 @@ export class SimCluster extends MachineCluster {
     for (const machine of this.machines) machine.boot();
     await this.clock.until(() => this.machines.every((m) => m.state === 'running'), 'the cluster starts');
     await this.createKeyspace(keyspaceName, { ...keyspace, replicas: 3 });
+    this.keyspaceId = must(this.shards()[0], 'a shard of the new keyspace').keyspaceId;
   }
 
   /** Enables authentication. Afterwards every store must always require the token. */
@@ -197,9 +202,7 @@ export class SimCluster extends MachineCluster {
     for (const { machine, store } of this.running()) {
       for (const { shardId, phase, shard } of store.replicas.machines()) {
         if (known.has(shardId)) continue;
-        const into = shard.merge?.into;
-        const waits = into === undefined ? '' : `, waits for ${into.shardId} at ${into.epoch?.version ?? 0}`;
-        lines.push(`${machine.name} holds unknown shard ${shardId}, ${phase}: ${describeShard(shard)}${waits}`);
+        lines.push(`${machine.name} holds unknown shard ${shardId}, ${phase}: ${describeShard(shard)}`);
       }
     }
     for (const a of this.stores) {
@@ -243,7 +246,14 @@ export class SimCluster extends MachineCluster {
   }
 }
 
-function describeShard({ epoch, replicas }: Shard): string {
+export function describeShard({ epoch, replicas, startKey, endKey, merge }: Shard): string {
   const held = replicas.map((r) => `${r.replicaId}@${r.storeId}:${r.role}`).join(' ');
-  return `epoch ${epoch?.version ?? 0}/${epoch?.confVer ?? 0} [${held}]`;
+  const range = [startKey, endKey].map((key) => JSON.stringify(Buffer.from(key).toString('latin1'))).join('..');
+  const into = merge?.into;
+  const waits = into === undefined ? '' : `, waits for shard ${into.shardId} at ${describeEpoch(into.epoch)}`;
+  return `${range} ${describeEpoch(epoch)} [${held}]${waits}`;
+}
+
+function describeEpoch(epoch: Shard['epoch']): string {
+  return `epoch ${epoch?.version ?? 0}/${epoch?.confVer ?? 0}`;
 }

@@ -166,10 +166,12 @@ function printMarks(): void {
 
 function lineOf({ seed, failure, counts, hash, marks }: Outcome, realMs: number): string {
   const { answered, open, refused, faults, shards, merged, compared, transactions, virtualMs } = counts;
+  const { rolledBack, served, withoutMajority } = counts;
   const speed = (virtualMs / realMs).toFixed(0);
   return (
     `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ` +
-    `${faults} faults, ${shards} shards, ${merged} merged, ${compared} comparisons, ` +
+    `${faults} faults, ${shards} shards, ${merged} merged, ${rolledBack} rolled back, ${compared} comparisons, ` +
+    `${served} of ${served + withoutMajority} keys with a majority, ` +
     `${transactions} transactions, ${marks.size} marks, ` +
     `${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`
   );

@@ -95,9 +95,9 @@ export class Faults {
   }
 
   /** Stops injecting faults and repairs the failures as an administrator would. */
-  async end(): Promise<void> {
+  end(): void {
     this.#over = true;
-    const { net, machines, stores } = this.#cluster;
+    const { net, machines } = this.#cluster;
     this.#note('the faults end');
     this.copies.end();
     net.healAll();
@@ -110,7 +110,10 @@ export class Faults {
       machine.resume();
       machine.boot();
     }
-    for (const { storeId } of stores) if (storeId !== 0) await this.#undrain(storeId);
+  }
+
+  async cancelDrains(): Promise<void> {
+    for (const { storeId } of this.#cluster.stores) if (storeId !== 0) await this.#undrain(storeId);
   }
 
   // Network faults.
@@ -262,6 +265,7 @@ export class Faults {
     if (machine.state !== 'running' || this.copies.isRunning || !mayLoseOne(this.#cluster)) return false;
     machine.powerCut();
     machine.expectedFaults.add('corruption');
+    this.#cluster.corruptedStoreIds.add(machine.storeId);
     void flipBit(machine.disk, this.#prng).then((where) => {
       if (where === null) machine.expectedFaults.delete('corruption');
       else this.#note(`a bit of ${machine.name} flips: ${where}`);

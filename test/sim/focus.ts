@@ -1,4 +1,5 @@
-import { type AgePlan, young } from './ageing/age_plan.js';
+import { type AgePlan, withoutInstruments, young } from './ageing/age_plan.js';
+import { planProfile, type ProfileName, profileNames } from './lifecycle/profiles.js';
 import { type FaultName, type Plan, type PlanChange, planOf } from './plan.js';
 
 /**
@@ -84,8 +85,8 @@ const focuses = {
   locks: { plan: { lockers: 4, stores: 3, shards: 1, clockDrift: 0 }, rates: { heal: 0.02 } },
 } satisfies Record<string, Focus>;
 
-export type FocusName = keyof typeof focuses;
-export const focusNames = Object.keys(focuses) as FocusName[];
+export type FocusName = keyof typeof focuses | ProfileName;
+export const focusNames = [...Object.keys(focuses), ...profileNames] as FocusName[];
 
 const noOptionalClients = {
   watchers: 0,
@@ -104,8 +105,16 @@ export interface FocusedChange extends PlanChange {
 export function focusedPlanOf(seed: number, change: FocusedChange): Plan {
   const plan = planOf(seed, change);
   if (change.focus === undefined) return plan;
-  const focused = applyFocus(plan, focuses[change.focus], seed);
-  return { ...focused, stores: change.stores ?? focused.stores, shards: change.shards ?? focused.shards };
+  const focused = isProfile(change.focus)
+    ? { ...applyFocus(plan, focuses.calm, seed), ...planProfile(change.focus, seed) }
+    : applyFocus(plan, focuses[change.focus], seed);
+  const { stores = focused.stores, shards = focused.shards, steps = focused.steps, without } = change;
+  const age = without === undefined ? focused.age : withoutInstruments(focused.age, without.split(','));
+  return { ...focused, stores, shards, steps, age };
+}
+
+function isProfile(name: FocusName): name is ProfileName {
+  return !(name in focuses);
 }
 
 function applyFocus(plan: Plan, focus: Focus, seed: number): Plan {

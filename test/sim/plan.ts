@@ -1,5 +1,6 @@
 import { Prng } from '../../src/base/prng.js';
 import { type AgePlan, drawAge, withoutInstruments, young } from './ageing/age_plan.js';
+import type { Profile } from './lifecycle/profiles.js';
 
 /**
  * Everything that a seed decides before the run begins: the shape of the cluster, and how often each fault
@@ -67,6 +68,8 @@ export interface Plan {
   readonly boundedReaders: number;
   readonly boundedSeed: number;
   readonly age: AgePlan;
+  /** If it is present, its requests and faults replace those of `rates`. */
+  readonly profile?: Profile;
 }
 
 /**

@@ -21,18 +21,7 @@ const positionsMax = 4_096;
  */
 export class ShardOracle {
   readonly #checksums = new Map<number, Map<number, { readonly sum: string; readonly by: string }>>();
-  /** Maps each shard that a replica has seen merged into another to the target's version after the merge. */
-  readonly #takenIn = new Map<number, number>();
-  /**
-   * The versions at which shards were seen waiting for a merge, keyed by the shard and the target's version
-   * after that merge.
-   */
-  readonly #waits = new Map<string, number>();
   compared = 0;
-
-  get mergedCount(): number {
-    return this.#takenIn.size;
-  }
 
   /** Checks the current content of a store's engine. */
   observe(name: string, store: Store, engine: MemoryEngine): void {
@@ -40,30 +29,9 @@ export class ShardOracle {
     for (const machine of store.replicas.machines()) {
       if (machine.phase !== 'normal') continue;
       shards.push(machine.shard);
-      this.#noteMerges(machine.shard);
       this.#compare(name, machine.shardId, engine);
     }
-    for (const shard of shards) this.#checkMerged(name, shard);
     checkDisjoint(name, shards);
-  }
-
-  #noteMerges({ shardId, merge, epoch }: Shard): void {
-    for (const gone of merge?.merged ?? []) this.#takenIn.set(gone.shardId, gone.version);
-    if (merge?.into === undefined) return;
-    const waiting = epoch?.version ?? 0;
-    const after = Math.max(waiting, merge.into.epoch?.version ?? 0) + 1;
-    this.#waits.set(`${shardId}/${after}`, waiting);
-  }
-
-  /**
-   * INV-46: a merged shard never gets its keys back. Only the wait that led to the merge is relevant.
-   * Versions between earlier attempts, which were rolled back, belong to lagging replicas.
-   */
-  #checkMerged(name: string, { shardId, epoch }: Shard): void {
-    const after = this.#takenIn.get(shardId);
-    const waited = after === undefined ? undefined : this.#waits.get(`${shardId}/${after}`);
-    if (waited === undefined || (epoch?.version ?? 0) <= waited) return;
-    throw new SafetyError(`${name} serves shard ${shardId}, which became a part of another one`);
   }
 
   #compare(name: string, shardId: number, engine: MemoryEngine): void {

@@ -9,14 +9,18 @@ import type { Store } from '../../store/store.js';
 import { BoundedReaders } from './bounded_readers.js';
 import { ClockFaults } from './clock_faults.js';
 import { chooseScenario, runScenario, type ScenarioName } from './scenarios/scenarios.js';
-import { SimCluster } from './cluster.js';
+import { describeShard, SimCluster } from './cluster.js';
 import { type FocusedChange, focusedPlanOf } from './focus.js';
 import { Ageing } from './ageing/ageing.js';
 import { applyInstruments } from './ageing/instruments.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
 import { PlacementLoss } from './placement_loss.js';
-import type { FaultName } from './plan.js';
+import type { FaultName, Plan } from './plan.js';
+import { ProfileRun } from './lifecycle/profile_run.js';
+import { LifecycleOracle } from './lifecycle_oracle.js';
+import { ProgressCheck } from './progress_check.js';
+import { observeReplicas, type ReplicaEvent } from './replica_events.js';
 import { ExpiringKeys } from './expiring.js';
 import { RangeRules } from './range_rules.js';
 import { RaftOracle } from './raft_oracle.js';
@@ -38,6 +42,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *
  *   plan.ts               derives the cluster's shape and the mix of faults from the seed
  *   focus.ts              narrows the clients and faults to one subject on request
+ *   lifecycle/            the focuses on splits, merges and moves, with faults after the steps of replicas
  *   src/testing/machines  the network, and machines with a disk and a process
  *   faults.ts             injects faults and admin commands: moves, drains, splits, merges, transfers
  *   clock_faults.ts       skews wall clocks and checks that the cluster time stays correct
@@ -57,12 +62,13 @@ import { keyspaceOf, Workload } from './workload.js';
  *   redis_frontends.ts    the stores' Redis frontends
  *   ageing/               small limits, old counters, long pauses, further workloads and the final audit
  *   scenarios/            scripted combinations of faults at the end of a run
- *   raft_oracle.ts, shard_oracle.ts
+ *   raft_oracle.ts, shard_oracle.ts, lifecycle_oracle.ts
  *                         the invariants that must always hold
  *   marks.ts              the rare branches of the product that a run reports if it reaches them
  *
- * A run has a safety phase, in which faults occur, and a liveness phase, in which the faults stop and every
- * machine runs. Within a bounded virtual time:
+ * A run begins with a safety phase, in which faults occur. The faults then stop, but some servers stay down,
+ * and every shard with a majority must serve (progress_check.ts). After that every machine runs, and within a
+ * bounded virtual time:
  *
  * - every shard must have all its voters, and they must have caught up;
  * - placement must have the requested members;
@@ -83,6 +89,10 @@ export interface Counts {
   readonly shards: number;
   /** The number of shards that were merged into another. */
   readonly merged: number;
+  readonly rolledBack: number;
+  /** The keys that were served in the progress checks, and those that were exempt. */
+  readonly served: number;
+  readonly withoutMajority: number;
   /** Pairs of replicas found equal at one applied index. */
   readonly compared: number;
   /** The number of committed multi-key transactions. */
@@ -128,12 +138,14 @@ export async function simulate(seed: number, options: SimulationOptions = {}): P
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;
   observeMarks((name) => simulation.noteMark(name));
+  observeReplicas(simulation);
   try {
     await simulation.run();
   } catch (error) {
     failure = { kind: classifyFailure(error), problem: inspect(error) };
   }
   observeMarks(null);
+  observeReplicas(null);
   restoreProduct();
   return simulation.outcome(failure);
 }
@@ -161,7 +173,10 @@ class Simulation {
   readonly #placementLoss: PlacementLoss;
   readonly #rangeRules: RangeRules;
   readonly #shards = new ShardOracle();
-  readonly #steps: number;
+  readonly #lifecycle: LifecycleOracle;
+  readonly #progress: ProgressCheck;
+  readonly #profileRun: ProfileRun | null;
+  readonly #plan: Plan;
   readonly #hash = createHash('sha256');
   readonly #trace: string[] = [];
   readonly #marks = new Set<string>();
@@ -174,7 +189,7 @@ class Simulation {
     this.#options = options;
     this.#prng = new Prng(seed);
     const plan = focusedPlanOf(seed, options);
-    this.#steps = plan.steps;
+    this.#plan = plan;
     this.#clock.wallOriginMs = plan.age.wallOriginMs ?? this.#clock.wallOriginMs;
     this.#cluster = new SimCluster(this.#clock, plan, this.#prng.nextU32(), {
       log: (event) => this.#note(event),
@@ -193,12 +208,15 @@ class Simulation {
     this.#faults = new Faults(this.#cluster, plan, this.#workload, this.#clocks, new Prng(this.#prng.nextU32()));
     this.#placementLoss = new PlacementLoss(this.#cluster, plan);
     this.#ageing = new Ageing(this.#cluster, this.#clock, plan);
+    this.#lifecycle = new LifecycleOracle(this.#cluster.corruptedStoreIds);
+    this.#progress = new ProgressCheck(this.#cluster, plan, this.#workload, this.#lifecycle, seed);
+    this.#profileRun = plan.profile === undefined ? null : new ProfileRun(this.#cluster, plan.profile, seed);
     this.#note(`plan ${JSON.stringify(plan)}`);
   }
 
   async run(): Promise<void> {
     this.#clocks.begin();
-    await this.#cluster.begin(keyspaceOf(focusedPlanOf(this.#seed, this.#options)));
+    await this.#cluster.begin(keyspaceOf(this.#plan));
     // The other seeds verify that nothing depends on authentication.
     if (this.#seed % 4 === 3) await this.#cluster.requireAccess();
     await this.#historyReaders.begin();
@@ -213,14 +231,9 @@ class Simulation {
     this.#rangeRules.start();
     this.#redis.start();
     this.#boundedReaders.start();
-    for (let step = 0; step < this.#steps; step++) {
-      this.#faults.step();
-      this.#ageing.step();
-      this.#placementLoss.step(step);
-      await this.#clock.advance(this.#prng.int(5, 150));
-      this.#observe(step % shardCheckSteps === 0);
-      this.#clocks.observe();
-    }
+    await (this.#profileRun === null ? this.#runSteps() : this.#runProfile(this.#profileRun));
+    this.#stopFaultsAndClients();
+    await this.#checkProgress();
     await this.#converge();
     await this.#verify();
     this.#clocks.observe();
@@ -231,6 +244,17 @@ class Simulation {
     this.#observe(true);
   }
 
+  onEvent(event: ReplicaEvent): void {
+    const { name, storeId, shardId, shard } = event;
+    this.#note(`store ${storeId}, shard ${shardId}: ${name}${shard === undefined ? '' : ` ${describeShard(shard)}`}`);
+    this.#broken ??= this.#lifecycle.observe(event);
+    this.#profileRun?.faults.onEvent(event);
+  }
+
+  isStalled(shardId: number, storeId: number): boolean {
+    return this.#profileRun?.faults.isStalled(shardId, storeId) === true;
+  }
+
   noteMark(name: string): void {
     this.#marks.add(name);
     this.#scenarioMarks?.add(name);
@@ -238,7 +262,7 @@ class Simulation {
 
   outcome(failure: Outcome['failure']): Outcome {
     const { counts, codes } = this.#workload;
-    let { faults } = this.#ageing;
+    let faults = this.#ageing.faults + (this.#profileRun?.faults.count ?? 0);
     for (const count of this.#faults.counts.values()) faults += count;
     return {
       seed: this.#seed,
@@ -248,7 +272,8 @@ class Simulation {
         ...counts,
         faults,
         shards: this.#cluster.shards().length,
-        merged: this.#shards.mergedCount,
+        ...this.#lifecycle.countMerges(),
+        ...this.#progress.counts,
         compared: this.#shards.compared,
         transactions: this.#transactors.committed + this.#redis.committed,
         placementRecoveries: this.#cluster.placementRecoveries,
@@ -260,6 +285,31 @@ class Simulation {
       scenarioMarks: this.#scenarioMarks ?? new Set(),
       trace: this.#trace,
     };
+  }
+
+  async #runSteps(): Promise<void> {
+    for (let step = 0; step < this.#plan.steps; step++) {
+      this.#faults.step();
+      this.#ageing.step();
+      this.#placementLoss.step(step);
+      await this.#clock.advance(this.#prng.int(5, 150));
+      this.#observe(step % shardCheckSteps === 0);
+      this.#clocks.observe();
+    }
+  }
+
+  async #runProfile(run: ProfileRun): Promise<void> {
+    const { rounds } = must(this.#plan.profile, 'a profile');
+    for (let round = 0; round < rounds; round++) {
+      if (round > 0) await this.#checkProgress();
+      await run.runRound(this.#plan.steps / rounds, (step) => this.#observe(step % shardCheckSteps === 0));
+    }
+  }
+
+  async #checkProgress(): Promise<void> {
+    // The check presumes a placement group, whose recovery may need every store.
+    if (this.#placementLoss.pending() !== null) await this.#awaitOrder(() => this.#placementLoss.pending());
+    await this.#progress.run(() => this.#observe(false));
   }
 
   #observe(withRows: boolean): void {
@@ -284,42 +334,51 @@ class Simulation {
     if (withRows) this.#placementLoss.observe();
   }
 
-  async #converge(): Promise<void> {
+  #stopFaultsAndClients(): void {
     // The lock workload injects its own faults.
     this.#lockers.stop();
     this.#ageing.stop();
-    await this.#faults.end();
+    this.#faults.end();
     this.#workload.stop();
     this.#transactors.stop();
     this.#expiring.stop();
     this.#redis.stop();
     this.#boundedReaders.stop();
     this.#historyReaders.stop();
+  }
+
+  async #converge(): Promise<void> {
+    await this.#faults.cancelDrains();
     await this.#rangeRules.finish(() => this.#observe(false));
+    const clients = [
+      this.#workload,
+      this.#transactors,
+      this.#expiring,
+      this.#lockers,
+      this.#redis,
+      this.#historyReaders,
+      this.#boundedReaders,
+      this.#ageing,
+    ];
+    await this.#awaitOrder(() => {
+      const lanes = clients.reduce((sum, { running }) => sum + running, 0);
+      if (lanes > 0) return `${lanes} lanes of clients run`;
+      return this.#faults.copies.pending() ?? this.#placementLoss.pending() ?? this.#cluster.convergenceProblem();
+    });
+    this.#note('in order');
+    await this.#touchAll('the cluster is in order');
+    if (this.#profileRun === null) await this.#fillDisk();
+  }
+
+  async #awaitOrder(findProblem: () => string | null): Promise<void> {
     const until = this.#clock.nowMs + convergenceMs;
-    for (;;) {
-      const workload = this.#workload;
-      const transactors = this.#transactors;
-      const expiring = this.#expiring;
-      const lockers = this.#lockers;
-      const redis = this.#redis;
-      const historyReaders = this.#historyReaders;
-      const all = [workload, transactors, expiring, lockers, redis, historyReaders, this.#boundedReaders];
-      const lanes = all.reduce((sum, { running }) => sum + running, this.#ageing.running);
-      const problem =
-        lanes > 0
-          ? `${lanes} lanes of clients run`
-          : (this.#faults.copies.pending() ?? this.#placementLoss.pending() ?? this.#cluster.convergenceProblem());
-      if (problem === null) break;
+    for (let problem = findProblem(); problem !== null; problem = findProblem()) {
       if (this.#clock.nowMs >= until) {
         throw new LivenessError(`the cluster does not come back into order: ${problem}\n${this.#cluster.describe()}`);
       }
       await this.#clock.advance(100);
       this.#observe(false);
     }
-    this.#note('in order');
-    await this.#touchAll('the cluster is in order');
-    await this.#fillDisk();
   }
 
   /** Checks that one full disk blocks no writes, even to the shards that its store led. */

@@ -91,14 +91,22 @@ export class Workload {
 
   /** Accesses every key once with a new client, and rejects if any access fails. */
   async touchAll(): Promise<void> {
-    const client = new SimClient(`client-${this.#nextClient++}`, this.#nextClient, this.#around, this.#prng.nextU32());
+    const client = this.newClient();
     const skerry = await client.connect();
-    for (const key of this.keys()) {
-      await this.#perform(client, skerry, key, { kind: 'get' }, true);
-      await this.#perform(client, skerry, key, { kind: 'set', value: this.#newValue() }, true);
-      await this.#perform(client, skerry, key, { kind: 'get' }, true);
-    }
+    for (const key of this.keys()) await this.touch(client, skerry, key);
     client.kill();
+  }
+
+  /** Reads a key, writes it and reads it again, as part of the history. It rejects if any access fails. */
+  async touch(client: SimClient, skerry: SkerryClient, key: string): Promise<void> {
+    await this.#perform(client, skerry, key, { kind: 'get' }, true);
+    await this.#perform(client, skerry, key, { kind: 'set', value: this.#newValue() }, true);
+    await this.#perform(client, skerry, key, { kind: 'get' }, true);
+  }
+
+  newClient(): SimClient {
+    const number = this.#nextClient++;
+    return new SimClient(`client-${number}`, number, this.#around, this.#prng.nextU32());
   }
 
   keys(): string[] {
@@ -106,8 +114,7 @@ export class Workload {
   }
 
   #addClient(): void {
-    const number = this.#nextClient++;
-    const client = new SimClient(`client-${number}`, number, this.#around, this.#prng.nextU32());
+    const client = this.newClient();
     this.#clients.push(client);
     client.lanes = this.#plan.concurrency + 1;
     this.#lanes += client.lanes;
@@ -170,8 +177,8 @@ export class Workload {
       answer = await ask(skerry, key, call, client.prng.chance(0.2));
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      if (mustSucceed) throw error;
       this.#failed(client, id, key, call, error);
+      if (mustSucceed) throw error;
       return;
     }
     this.history.end(id, answer, clock.nowMs);

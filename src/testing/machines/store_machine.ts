@@ -4,6 +4,7 @@ import { initialClusterVersion } from '../../model/cluster_version.js';
 import { silentLogger } from '../../base/logger.js';
 import { CachedEngine } from '../../storage/cached_engine.js';
 import { cacheBytesMin } from '../../storage/limits.js';
+import type { MultiRaftOptions } from '../../consensus/host/options.js';
 import type { RaftLog } from '../../consensus/log/raft_log.js';
 import { kvGrpcService } from '../../../store/kv/kv_grpc.js';
 import { PlacementCalls, RpcPlacementConnector } from '../../../store/placement/placement_calls.js';
@@ -24,6 +25,8 @@ export class StoreMachine extends Machine {
   labels: StoreDescription['labels'] = [];
   /** The address that the store registers. */
   advertiseAddress = this.name;
+  /** Overrides the thresholds of log compaction from the next start on. */
+  compaction: Partial<MultiRaftOptions['compaction']> = {};
   #directoryId = this.#newDirectoryId();
   #incarnation = 0;
 
@@ -92,7 +95,7 @@ export class StoreMachine extends Machine {
       capacityBytes: 0,
       diskReserveBytes,
       // A low threshold lets shards hibernate between two operations.
-      raft: { hibernateAfterTicks: 4 },
+      raft: { hibernateAfterTicks: 4, compaction: this.compaction },
       // No injected fault excuses a contradiction, although the store survives it.
       onContradiction: (error) => this.environment.unexpected(error),
       fatal: this.fatal(runtime),

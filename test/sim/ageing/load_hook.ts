@@ -1,5 +1,5 @@
 import { counterPatches, type Patch } from './old_counters.js';
-import { smallLimits } from './small_limits.js';
+import { shortTimeouts, smallLimits } from './small_limits.js';
 
 /*
  * A loader hook (node:module register) that instruments the compiled product as the simulator loads it. The
@@ -21,7 +21,7 @@ type NextLoad = (url: string, context: object) => Promise<Loaded>;
 const root = new URL('../../../', import.meta.url).href;
 const serverFolders = /^(store|placement|src\/(consensus|raft|base|model))\//;
 
-const limitPatches = Object.entries(smallLimits).flatMap(([file, limits]) =>
+const limitPatches = [...Object.entries(smallLimits), ...Object.entries(shortTimeouts)].flatMap(([file, limits]) =>
   [...new Set(Object.keys(limits).map((name) => name.replace(/\..*/, '')))].map((name) => ({
     file,
     find: `export const ${name} = `,

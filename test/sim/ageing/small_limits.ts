@@ -105,13 +105,36 @@ export const smallLimits: Readonly<Record<string, Readonly<Record<string, Range>
   'src/consensus/log/limits.js': { loadEntriesMax: few },
 };
 
+/** The timeouts that a profile may shorten (lifecycle/profiles.ts). Most defaults are longer than its run. */
+export const shortTimeouts: typeof smallLimits = {
+  'placement/limits.js': {
+    mergeTimeoutMs: [500, 3_000],
+    rollbackTimeoutMs: [200, 2_000],
+    commandResendMs: [200, 1_000],
+    splitMergeRetryMs: [500, 3_000],
+  },
+  'store/limits.js': {
+    mergeRollbackAfterMs: [200, 1_500],
+    staleReplicaMs: [1_000, 4_000],
+    tombstoneRetentionMs: [500, 5_000],
+    snapshotClaimMs: [5_000, 10_000],
+  },
+};
+
 /** The share of the limits that a seed shrinks. A small share keeps one limit from hiding another. */
 const shares = [0, 0.1, 0.3, 0.6];
 
 export function drawLimits(prng: Prng): Record<string, number> {
   const share = shares[prng.int(0, shares.length - 1)] ?? 0;
-  const drawn = Object.values(smallLimits)
+  return Object.fromEntries(drawAll(smallLimits, prng).filter(() => prng.chance(share)));
+}
+
+export function drawTimeouts(prng: Prng): Record<string, number> {
+  return Object.fromEntries(drawAll(shortTimeouts, prng));
+}
+
+function drawAll(table: typeof smallLimits, prng: Prng): [name: string, value: number][] {
+  return Object.values(table)
     .flatMap((limits) => Object.entries(limits))
-    .map(([name, [least, most]]) => [name, prng.int(least, most)] as const);
-  return Object.fromEntries(drawn.filter(() => prng.chance(share)));
+    .map(([name, [least, most]]) => [name, prng.int(least, most)]);
 }

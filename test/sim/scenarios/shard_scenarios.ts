@@ -118,6 +118,7 @@ export async function mergeWithLostSource(stage: Stage): Promise<void> {
   );
   const isMerging = (): boolean => leader.store?.replicas.machine(source.shardId)?.isMerging === true;
   await catchMoment(cluster, isMerging, 'the merge is prepared');
+  cluster.corruptedStoreIds.add(follower.storeId);
   must(follower.store?.multi.group(source.shardId), 'a replica of the source').reportCorruption();
   follower.resume();
   await moveLeader(cluster, target, follower);

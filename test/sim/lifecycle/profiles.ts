@@ -1,0 +1,162 @@
+import { young } from '../ageing/age_plan.js';
+import { drawLimits, drawTimeouts } from '../ageing/small_limits.js';
+import { createSource, pick } from '../draws.js';
+import type { Plan } from '../plan.js';
+import type { ReplicaEventName } from '../replica_events.js';
+
+/*
+ * A profile is a focus on the life cycle of shards. Its runs are short, and have little data, short timeouts
+ * and early compaction. An administrator requests splits, merges and moves all the time (shard_requests.ts),
+ * and most faults start directly after a step of a replica (triggered_faults.ts). Each seed enables only a few
+ * kinds of request, fault and trigger, so that one kind does not hide the effects of another.
+ */
+
+const requestNames = ['split', 'merge', 'move', 'cancel', 'transfer', 'addLearner'] as const;
+export type ShardRequestName = (typeof requestNames)[number];
+
+const faultNames = [
+  'kill',
+  'powerCut',
+  'tornSync',
+  'outage',
+  'pause',
+  'slowSync',
+  'isolate',
+  'cutFromStores',
+  'cutFromPlacement',
+  'cutInbound',
+  'cutPair',
+  'killPlacement',
+  'stallShard',
+  'stallReplica',
+] as const;
+export type TriggeredFaultName = (typeof faultNames)[number];
+
+const triggerNames: readonly ReplicaEventName[] = [
+  'mergeShard',
+  'cancelMerge',
+  'splitShard',
+  'changeReplicas',
+  'startedEmpty',
+  'prepared',
+  'joint',
+  'learner',
+  'changed',
+  'split',
+  'retired',
+  'firstSnapshot',
+  'laterSnapshot',
+];
+
+/** A name that occurs twice in a list is twice as likely. */
+export interface Profile {
+  readonly stores: number;
+  readonly placements: number;
+  readonly transactors: number;
+  readonly delayMs: number;
+  readonly requests: readonly ShardRequestName[];
+  readonly faults: readonly TriggeredFaultName[];
+  readonly triggers: readonly ReplicaEventName[];
+  readonly concurrentFaultsMax: number;
+  readonly faultMsMax: number;
+  /** How one store loses synced data. */
+  readonly dataLoss: 'none' | 'disk' | 'rows';
+  readonly compactsEarly: boolean;
+  readonly hasShortTimeouts: boolean;
+  /** The steps are divided into this many rounds, each of which ends with the progress check. */
+  readonly rounds: number;
+}
+
+/** Each profile fixes some choices, and leaves the others to the seed. */
+const profiles = {
+  /** The seed makes every choice. */
+  swarm: {},
+  /** The source of a merge stalls, while its target goes on to split, merge and move. */
+  merges: {
+    transactors: 0,
+    delayMs: 0.5,
+    requests: ['split', 'merge', 'merge', 'cancel', 'move'],
+    faults: ['stallShard', 'stallShard', 'stallShard', 'outage', 'kill'],
+    triggers: ['prepared'],
+    concurrentFaultsMax: 2,
+    faultMsMax: 12_000,
+    dataLoss: 'none',
+    hasShortTimeouts: true,
+    rounds: 1,
+  },
+  /** Replicas miss splits and merges, and catch up from snapshots. */
+  laggards: {
+    stores: 3,
+    transactors: 0,
+    delayMs: 0.5,
+    requests: ['split', 'merge', 'merge'],
+    faults: ['stallReplica', 'stallReplica', 'stallReplica', 'powerCut', 'slowSync', 'cutFromPlacement'],
+    triggers: ['splitShard', 'changed', 'split', 'retired', 'laterSnapshot', 'prepared'],
+    faultMsMax: 6_000,
+    dataLoss: 'none',
+    compactsEarly: true,
+    rounds: 3,
+  },
+  /** Stores lose the unsynced writes of splits, merges and snapshots. */
+  restarts: {
+    requests: ['split', 'merge', 'merge', 'move'],
+    faults: ['powerCut', 'powerCut', 'tornSync', 'tornSync', 'outage', 'kill', 'killPlacement'],
+    triggers: ['startedEmpty', 'split', 'retired', 'firstSnapshot', 'laterSnapshot', 'prepared', 'joint'],
+    faultMsMax: 1_000,
+    compactsEarly: true,
+  },
+  /** Splits and merges meet learners, joint configurations and moves that were cancelled midway. */
+  moves: {
+    stores: 5,
+    transactors: 0,
+    requests: ['split', 'merge', 'merge', 'move', 'move', 'addLearner', 'cancel'],
+    triggers: ['changeReplicas', 'startedEmpty', 'learner', 'joint', 'firstSnapshot', 'split'],
+    hasShortTimeouts: true,
+  },
+} satisfies Record<string, Partial<Profile>>;
+
+const rotation = Object.keys(profiles) as (keyof typeof profiles)[];
+/** With `lifecycle`, consecutive seeds take the profiles in turn. */
+export const profileNames = ['lifecycle', ...rotation] as const;
+export type ProfileName = (typeof profileNames)[number];
+
+const steps = 150;
+
+function drawProfile(seed: number): Profile {
+  const one = <T>(name: string, ...choices: T[]): T => pick(createSource(seed, name), choices);
+  const some = <T extends string>(kind: string, names: readonly T[], share: number): T[] => [
+    one(kind, ...names),
+    ...names.filter((name) => createSource(seed, `${kind}/${name}`).chance(share)),
+  ];
+  return {
+    stores: one('stores', 3, 4, 4, 5),
+    placements: one('placements', 1, 1, 1, 1, 1, 3),
+    transactors: one('transactors', 0, 0, 0, 2),
+    delayMs: one('delayMs', 0.5, 0.5, 5, 20),
+    requests: ['split', 'merge', ...some('requests', requestNames, 0.5)],
+    faults: some('faults', faultNames, 0.25),
+    triggers: some('triggers', triggerNames, 0.25),
+    concurrentFaultsMax: one('concurrentFaultsMax', 1, 2, 2, 3),
+    faultMsMax: one('faultMsMax', 500, 3_000, 3_000, 10_000),
+    dataLoss: one('dataLoss', 'none', 'none', 'disk', 'rows'),
+    compactsEarly: one('compactsEarly', true, true, false),
+    hasShortTimeouts: one('hasShortTimeouts', true, true, false),
+    rounds: one('rounds', 1, 2),
+  };
+}
+
+/** Returns the parts of a plan that a profile determines. */
+export function planProfile(name: ProfileName, seed: number): Partial<Plan> {
+  const fixed = profiles[name === 'lifecycle' ? (rotation[seed % rotation.length] ?? 'swarm') : name];
+  const profile = { ...drawProfile(seed), ...fixed };
+  const { stores, placements, transactors } = profile;
+  const prng = createSource(seed, 'limits');
+  const limits = {
+    ...(prng.chance(0.25) && drawLimits(prng)),
+    ...(profile.hasShortTimeouts && drawTimeouts(createSource(seed, 'timeouts'))),
+  };
+  // No shard may have the id of the placement group, which a stall of that shard would also affect.
+  const age = { ...young, limits, starts: { placementIds: 100 } };
+  const littleData = { shards: 3, isOrdered: true, clients: 1, concurrency: 2, keys: 6 };
+  return { ...littleData, steps, stores, placements, transactors, profile, age };
+}
