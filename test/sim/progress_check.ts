@@ -17,6 +17,8 @@ import type { SimClient, Workload } from './workload.js';
 /** It allows for an abandoned snapshot claim, the removal of a stale replica and several elections. */
 const progressMs = 60_000;
 const pollMs = 100;
+/** The servers are drawn again if most keys would lose their majority, because little would be checked. */
+const serverDrawsMax = 8;
 /** The narrowest hash shard has one of 16,384 slots. */
 const probeCandidatesMax = 1_000_000;
 
@@ -55,10 +57,14 @@ export class ProgressCheck {
   /** Call it directly after the faults were repaired. @throws LivenessError */
   async run(observe: () => void): Promise<void> {
     const { net, environment } = this.#cluster;
-    this.#down = this.#chooseServers();
-    for (const machine of this.#down) this.#takeDown(machine);
     const client = this.#workload.newClient();
-    await this.#awaitProbes(client, observe);
+    const probes = this.#listProbes(client);
+    for (let draw = 0; draw < serverDrawsMax; draw++) {
+      this.#down = this.#chooseServers();
+      if (2 * probes.filter(({ key }) => this.#mustBeServed(this.#encode(key))).length > probes.length) break;
+    }
+    for (const machine of this.#down) this.#takeDown(machine);
+    await this.#awaitProbes(client, probes, observe);
     client.kill();
     environment.log('the progress check ends');
     net.healAll();
@@ -103,10 +109,10 @@ export class ProgressCheck {
     }
   }
 
-  async #awaitProbes(client: SimClient, observe: () => void): Promise<void> {
+  async #awaitProbes(client: SimClient, probes: readonly Probe[], observe: () => void): Promise<void> {
     const { clock, environment } = this.#cluster;
     /** The probes that have not succeeded, with the time since which their shards have had a majority. */
-    const pending = new Map(this.#listProbes(client).map((probe) => [probe, clock.nowMs]));
+    const pending = new Map(probes.map((probe) => [probe, clock.nowMs]));
     const connected = client.connect();
     const repeat = async (probe: Probe): Promise<void> => {
       while ((await orNull(probe.access(await connected))) === null) await client.pause(pollMs);

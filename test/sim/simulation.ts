@@ -233,7 +233,7 @@ class Simulation {
     this.#boundedReaders.start();
     await (this.#profileRun === null ? this.#runSteps() : this.#runProfile(this.#profileRun));
     this.#stopFaultsAndClients();
-    await this.#checkProgress();
+    if (this.#options.focus !== 'calm') await this.#checkProgress();
     await this.#converge();
     await this.#verify();
     this.#clocks.observe();
