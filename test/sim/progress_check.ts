@@ -143,7 +143,7 @@ export class ProgressCheck {
       const key = this.#findKeyIn(shard);
       const access = async (skerry: SkerryClient): Promise<void> => {
         await skerry.get(key);
-        // A delete passes through the log like any write, and leaves nothing that the other clients could see.
+        // A delete passes through the log like any write, and leaves nothing for other clients to see.
         await skerry.delete(key);
       };
       probes.push({ key, access });

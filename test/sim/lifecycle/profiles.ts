@@ -1,14 +1,13 @@
 import { young } from '../ageing/age_plan.js';
 import { drawLimits, drawTimeouts } from '../ageing/small_limits.js';
 import { createSource, pick } from '../draws.js';
-import type { Plan } from '../plan.js';
 import type { ReplicaEventName } from '../replica_events.js';
 
 /*
  * A profile is a focus on the life cycle of shards. Its runs are short, and have little data, short timeouts
  * and early compaction. An administrator requests splits, merges and moves all the time (shard_requests.ts),
- * and most faults start directly after a step of a replica (triggered_faults.ts). Each seed enables only a few
- * kinds of request, fault and trigger, so that one kind does not hide the effects of another.
+ * and most faults start directly after a step of a replica (triggered_faults.ts). Each seed enables only a
+ * few kinds of request, fault and trigger, so that one kind does not hide the effects of another.
  */
 
 const requestNames = ['split', 'merge', 'move', 'cancel', 'transfer', 'addLearner'] as const;
@@ -146,7 +145,7 @@ function drawProfile(seed: number): Profile {
 }
 
 /** Returns the parts of a plan that a profile determines. */
-export function planProfile(name: ProfileName, seed: number): Partial<Plan> {
+export function planProfile(name: ProfileName, seed: number) {
   const fixed = profiles[name === 'lifecycle' ? (rotation[seed % rotation.length] ?? 'swarm') : name];
   const profile = { ...drawProfile(seed), ...fixed };
   const { stores, placements, transactors } = profile;

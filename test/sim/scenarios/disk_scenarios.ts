@@ -106,6 +106,8 @@ export async function leaderRunsAhead(stage: Stage): Promise<void> {
   for (let crash = 0; crash < aheadCrashes; crash++) {
     await moveLeader(cluster, shard, leader);
     await clock.resolve(kv.set('first', crash));
+    // The leader needs both followers, and one may not have reconnected since the previous crash.
+    await expectRecovery(cluster, () => cluster.convergenceProblem());
     leader.slowSyncMs = slowSyncMs;
     const startMs = clock.nowMs;
     for (let write = 0; write < writesAhead; write++) {
