@@ -8,13 +8,14 @@ import { simCases } from '../placement/simulator/cases.js';
 import { printCases } from '../placement/simulator/print_cases.js';
 import { focusNames } from './focus.js';
 import { listMissedMarks, markNames } from './marks.js';
-import { detectAsRecorded, plant, searchSeeds } from './mutants/detect.js';
+import { detectMutant, plant } from './mutants/detect.js';
 import type { SimMutant } from './mutants/mutant.js';
 import { findMutant, simMutants } from './mutants/mutants.js';
 import { toArguments } from './run_arguments.js';
 import { scenarioNames } from './scenarios/scenarios.js';
 import type { Outcome, SimulationOptions } from './simulation.js';
 import { simulate } from './simulation.js';
+import { v8Flags } from './v8_flags.js';
 import { exitCodes } from './verdict.js';
 
 /**
@@ -25,8 +26,8 @@ import { exitCodes } from './verdict.js';
  *   choices. --placement-losses makes placement lose its majority that many times. --focus narrows the
  *   clients and faults (focus.ts), and --scenario chooses the scripted scenario at the end (scenarios/).
  *   --without gives some of the seed's small limits and old counters their normal values (ageing/).
- * - `npm run sim -- --mutants [--seeds A..B]` injects each bug in mutants.ts and passes if all are detected.
- *   It searches the seeds only for a bug that its recorded seed no longer detects.
+ * - `npm run sim -- --mutants [--seed N] [--mutant NAME]` injects each bug in mutants.ts, or the named one,
+ *   and passes if all are detected. The attempts for each bug begin at the given seed.
  * - `npm run sim -- placement [CASE]` simulates only placement, with many stores and shards
  *   (test/placement/simulator).
  *
@@ -37,7 +38,7 @@ const usage =
   'usage: npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]\n' +
   '                       [--steps K] [--stores S] [--shards H] [--placement-losses L]\n' +
   '                       [--focus NAME] [--scenario NAME] [--without LIMIT,COUNTER,...]\n' +
-  '       npm run sim -- --mutants [--seeds A..B]\n' +
+  '       npm run sim -- --mutants [--seed N] [--mutant NAME]\n' +
   '       npm run sim -- placement [CASE]';
 
 function fail(problem: string): never {
@@ -95,8 +96,7 @@ function runPlacement([name, ...rest]: readonly string[]): never {
 const [, , command, ...rest] = process.argv;
 if (command === 'placement') runPlacement(rest);
 const values = parse();
-// The search for a mutant stops at the first seed that detects it, so it can afford more seeds.
-const seeds = values.seeds ?? (values.mutants ? '1..100' : '1..20');
+const seeds = values.seeds ?? '1..20';
 const range = /^(\d+)\.\.(\d+)$/.exec(values.seed === undefined ? seeds : `${values.seed}..${values.seed}`);
 if (range === null) fail('--seeds is A..B');
 const first = Number(range[1]);
@@ -184,7 +184,8 @@ async function runInChildren(): Promise<number> {
   const ends = Array.from({ length: jobs }, async (_, job) => {
     const share = ['--seeds', `${first + job}..${last === Infinity ? first + job : last}`, '--every', String(jobs)];
     const rest = values.minutes === undefined ? changeArguments : [...changeArguments, '--minutes', values.minutes];
-    const child = startChild([...share, '--jobs', '1', ...rest, ...(values.first ? ['--first'] : [])]);
+    const switches = (['first', 'trace'] as const).filter((name) => values[name]).map((name) => `--${name}`);
+    const child = startChild([...share, '--jobs', '1', ...rest, ...switches]);
     child.on('message', (marks) => noteMarks(marks as string[]));
     children.push(child);
     const code = await endOf(child);
@@ -199,7 +200,13 @@ async function runInChildren(): Promise<number> {
 
 function startChild(args: readonly string[]): ChildProcess {
   const planted = values.mutant === undefined ? { args: [], env: process.env } : plant(values.mutant);
-  const command = [...process.execArgv, ...planted.args, fileURLToPath(import.meta.resolve('./main.js')), ...args];
+  const command = [
+    ...v8Flags,
+    ...process.execArgv,
+    ...planted.args,
+    fileURLToPath(import.meta.resolve('./main.js')),
+    ...args,
+  ];
   return spawn(process.execPath, command, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], env: planted.env });
 }
 
@@ -210,33 +217,31 @@ function endOf(child: ChildProcess): Promise<number> {
   );
 }
 
-/** Returns whether the mutant was detected, by its recorded seed or else by another one in the range. */
+/** Returns whether the mutant was detected. */
 async function huntMutant(mutant: SimMutant): Promise<boolean> {
-  const { name, area, about, foundBy } = mutant;
-  let detection = await detectAsRecorded(mutant);
-  if (!detection.isFound && 'seed' in foundBy) {
-    console.log(`seed ${foundBy.seed} no longer detects ${name}; searching for a seed to record in its place`);
-    detection = await searchSeeds(name, foundBy, `${first}..${last}`);
-  }
+  const { name, area, about } = mutant;
+  const detection = await detectMutant(mutant, first);
   if (detection.isFound) console.log(`found ${name} (${area}: ${about}): ${detection.evidence.slice(0, 180)}`);
   else console.log(`MISSED ${name} (${area}: ${about})\n${detection.output}`);
   return detection.isFound;
 }
 
 async function huntMutants(): Promise<number> {
-  const found = (await pLimit(jobs).map(simMutants, huntMutant)).filter((isFound) => isFound).length;
-  console.log(`${found} found, ${simMutants.length - found} missed`);
-  return found === simMutants.length ? 0 : 1;
+  const mutants = simMutants.filter(({ name }) => name === (values.mutant ?? name));
+  const found = (await pLimit(jobs).map(mutants, huntMutant)).filter((isFound) => isFound).length;
+  console.log(`${found} found, ${mutants.length - found} missed`);
+  return found === mutants.length ? 0 : 1;
 }
 
 async function run(): Promise<number> {
-  if (values.mutants) return huntMutants();
   if (values.mutant !== undefined && findMutant(values.mutant) === undefined) {
     fail(`no mutant is named ${values.mutant}; there are ${simMutants.map((m) => m.name).join(', ')}`);
   }
+  if (values.mutants) return huntMutants();
   // A mutant is injected at process startup, so it needs its own process.
   const planted = values.mutant === undefined || process.env['SKERRY_SIM_MUTANT'] === values.mutant;
-  const code = await (planted && (jobs === 1 || values.seed !== undefined) ? runHere() : runInChildren());
+  const hasFlags = v8Flags.every((flag) => process.execArgv.includes(flag));
+  const code = await (planted && ((jobs === 1 && hasFlags) || values.seed !== undefined) ? runHere() : runInChildren());
   // A child has sent its marks to its parent.
   if (process.send === undefined) printMarks();
   return code;

@@ -18,7 +18,7 @@ const scenarioOf: Record<string, ScenarioName> = scenarioOfMark;
 
 /** Returns the marks that are assigned to a scenario, and those at the fixes of the bugs that it detects. */
 function listMarks(scenario: ScenarioName): string[] {
-  const fixes = regressions.filter(({ foundBy }) => 'seed' in foundBy && foundBy.scenario === scenario);
+  const fixes = regressions.filter(({ foundBy }) => 'scenario' in foundBy && foundBy.scenario === scenario);
   return [...markNames.filter((mark) => scenarioOf[mark] === scenario), ...fixes.map(({ mark }) => mark)];
 }
 

@@ -9,7 +9,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'active >= evictionAgingVersion',
     replace: 'false',
     about: 'after one burst of short-lived clients, older clients never have safe retries again',
-    foundBy: { seed: 1, focus: 'age', steps: 150 },
+    foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {
     name: 'operation-ids-run-out',
@@ -18,7 +18,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: ' % this.#usesMax',
     replace: '',
     about: 'the id of an operation passes 2^53 after 2^35 round trips',
-    foundBy: { seed: 7, focus: 'age', steps: 150 },
+    foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {
     name: 'measurement-overflows',
@@ -27,7 +27,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'super.uint32(saturateUint32(value))',
     replace: 'super.uint32(value)',
     about: 'a store crashes when it reports a duration that includes a long pause',
-    foundBy: { seed: 8, focus: 'age', steps: 150 },
+    foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {
     name: 'notifications-stay',
@@ -36,7 +36,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'notificationTtlMs = 60_000',
     replace: 'notificationTtlMs = 0',
     about: 'an emptied queue keeps hidden rows',
-    foundBy: { seed: 1, focus: 'age', steps: 150 },
+    foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {
     name: 'tombstones-stay',
@@ -45,7 +45,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'this.#clusterVersion.current.active < tombstoneDeletionVersion',
     replace: 'true',
     about: 'the tombstones of replicas are never deleted',
-    foundBy: { seed: 2, focus: 'age', steps: 150 },
+    foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {
     name: 'empty-replica-stays',
@@ -54,7 +54,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: "machine?.phase === 'uninitialized' ? machine : undefined",
     replace: 'undefined',
     about: 'a replica without its first snapshot outlives its shard',
-    foundBy: { seed: 3, focus: 'absences', steps: 400 },
+    foundBy: { focus: 'absences', steps: 400, attempts: 100 },
   },
   {
     name: 'forgotten-merge-blocks-snapshot',
@@ -63,7 +63,7 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'isOlder && this.#mergedAway.has(other)',
     replace: 'false',
     about: 'a store that has missed more merges than a shard remembers never gets a replica of that shard',
-    foundBy: { seed: 2, focus: 'absences', steps: 400 },
+    foundBy: { focus: 'absences', steps: 400, attempts: 100 },
   },
   {
     name: 'follower-keeps-deleted-leaders',
@@ -72,6 +72,6 @@ export const ageingMutants: readonly SimMutant[] = [
     find: 'leaders.size <= state().shards.size',
     replace: 'true',
     about: 'a follower of the placement group remembers the leader of every shard that ever existed',
-    foundBy: { seed: 3, focus: 'age', steps: 150 },
+    foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
 ];

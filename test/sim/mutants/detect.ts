@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { toArguments } from '../run_arguments.js';
-import type { Run } from '../simulation.js';
+import { v8Flags } from '../v8_flags.js';
 import type { SimMutant } from './mutant.js';
 
 /** Optimizing the code costs more than it saves in a run of a few seconds. */
@@ -21,19 +21,18 @@ export function plant(name: string): { args: string[]; env: NodeJS.ProcessEnv } 
   return { args, env: { ...process.env, SKERRY_SIM_MUTANT: name } };
 }
 
-/** Plants the mutant and runs what is recorded to detect it. */
-export function detectAsRecorded({ name, foundBy }: SimMutant): Promise<Detection> {
+/** Plants the mutant and runs what must detect it. */
+export function detectMutant({ name, foundBy }: SimMutant, firstSeed = 1): Promise<Detection> {
   if ('test' in foundBy) {
     const file = fileURLToPath(new URL(`../../${foundBy.test}.test.js`, import.meta.url));
     return detect(name, [file], failedAssertion);
   }
-  return detectInSimulator(name, shortRunFlags, ['--seed', String(foundBy.seed), ...toArguments(foundBy)]);
-}
-
-/** Plants the mutant and runs other seeds with the recorded options, until one detects it. */
-export function searchSeeds(name: string, run: Run, seeds: string): Promise<Detection> {
-  const args = ['--seeds', seeds, '--jobs', '1', '--first', ...toArguments(run)];
-  return detectInSimulator(name, [], args);
+  if ('scenario' in foundBy) {
+    const run = toArguments({ focus: 'calm', steps: 1, ...foundBy });
+    return detectInSimulator(name, shortRunFlags, ['--seed', String(firstSeed), ...run]);
+  }
+  const seeds = `${firstSeed}..${firstSeed + foundBy.attempts - 1}`;
+  return detectInSimulator(name, v8Flags, ['--seeds', seeds, '--jobs', '1', '--first', ...toArguments(foundBy)]);
 }
 
 /** A checker that gave up has detected nothing, so `unknown` does not count. */

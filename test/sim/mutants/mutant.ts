@@ -1,4 +1,5 @@
-import type { Run } from '../simulation.js';
+import type { FocusName } from '../focus.js';
+import type { ScenarioName } from '../scenarios/scenarios.js';
 
 /**
  * A bug that the simulator must detect. It is injected by patching one compiled file, so the product needs no
@@ -27,8 +28,11 @@ export interface SimMutant {
   readonly replace: string;
   readonly about: string;
   /**
-   * The run that detects it. If the simulator cannot, this names a test that does, as `store/faults` for
-   * test/store/faults.test.ts.
+   * What detects it: a scenario with any seed, or one of a number of consecutive seeds with a focus. If the
+   * simulator cannot, this names a test that does, as `store/faults` for test/store/faults.test.ts.
    */
-  readonly foundBy: Run | { readonly test: string };
+  readonly foundBy:
+    | { readonly scenario: ScenarioName; readonly stores?: number }
+    | { readonly focus: FocusName; readonly steps?: number; readonly attempts: number }
+    | { readonly test: string };
 }

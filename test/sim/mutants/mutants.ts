@@ -10,7 +10,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const granted = free && core.log.isUpToDate(m.index, m.logTerm);',
     replace: 'const granted = free;',
     about: 'a vote goes to a candidate whose log lacks committed entries (Raft §5.4.1)',
-    foundBy: { seed: 2, focus: 'network', steps: 120 },
+    foundBy: { focus: 'network', steps: 120, attempts: 100 },
   },
   {
     name: 'minority-commits',
@@ -19,7 +19,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'leadership.peers.quorumMatch()',
     replace: 'core.log.lastIndex()',
     about: 'a leader commits entries that only it has (Raft §5.3)',
-    foundBy: { seed: 2, focus: 'network', steps: 120 },
+    foundBy: { focus: 'network', steps: 120, attempts: 100 },
   },
   {
     name: 'acknowledge-before-sync',
@@ -28,7 +28,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (this.#host.log.pendingSinceMs === null)',
     replace: 'if (true)',
     about: 'votes and entries count before they are on disk (INV-20)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesAreTorn' },
+    foundBy: { scenario: 'writesAreTorn' },
   },
   {
     name: 'old-copy-continues',
@@ -37,7 +37,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'own?.startSequence ?? presented.sequence',
     replace: 'Infinity',
     about: 'a directory is accepted although its run began before the position that a witness saw (INV-73)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'oldCopyMeetsLaggard' },
+    foundBy: { scenario: 'oldCopyMeetsLaggard' },
   },
   {
     name: 'misled-witness-refuses-original',
@@ -46,7 +46,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'own !== undefined && isOnCopy(own, other)',
     replace: 'true',
     about: 'a witness that has accepted a clone takes the original for the copy (INV-73)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'cloneMisleadsWitness' },
+    foundBy: { scenario: 'cloneMisleadsWitness' },
   },
   {
     name: 'unsynced-position-witnessed',
@@ -55,7 +55,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'syncedSequence - unwitnessedBatches',
     replace: 'syncedSequence + 1',
     about: 'a server reports a batch before its sync, and is taken for a copy after a power cut (INV-73)',
-    foundBy: { seed: 3, focus: 'disks', steps: 120 },
+    foundBy: { focus: 'disks', steps: 120, attempts: 100 },
   },
   {
     name: 'unsynced-leader-counts-itself',
@@ -65,7 +65,7 @@ export const simMutants: readonly SimMutant[] = [
     replace:
       'core.leading().peers.find(core.id).acknowledge(core.log.lastIndex());\ncore.acknowledge(core.id, core.log.lastIndex(), 0);',
     about: 'a leader that runs ahead responds when only one follower has synced the write (INV-28)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'majorityRunsBehind' },
+    foundBy: { scenario: 'majorityRunsBehind' },
   },
   {
     name: 'log-stays-behind-engine',
@@ -74,7 +74,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'applied.index > log.lastIndex() || log.term',
     replace: 'applied.index <= log.lastIndex() && log.term',
     about: 'a leader that lost power ahead of its sync restarts with a log that ends before its engine (INV-28)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'leaderRunsAhead' },
+    foundBy: { scenario: 'leaderRunsAhead' },
   },
   {
     name: 'log-restarts-at-unsynced-engine',
@@ -83,7 +83,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '(INV-28).\n    await engine.sync();',
     replace: '',
     about: 'a restarted store discards its log for engine writes that a power cut can still lose (INV-28)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'leaderRunsAhead' },
+    foundBy: { scenario: 'leaderRunsAhead' },
   },
   {
     name: 'address-stays-lost',
@@ -92,7 +92,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (address !== this.address)',
     replace: 'if (false)',
     about: 'a store does not reclaim an address that was reassigned while it was disconnected',
-    foundBy: { seed: 3, focus: 'stores', steps: 120 },
+    foundBy: { focus: 'stores', steps: 120, attempts: 100 },
   },
   {
     name: 'forget-applied-sequences',
@@ -101,7 +101,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (has(session.applied, sequence))',
     replace: 'if (false)',
     about: 'a retried write is applied again (INV-44)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesBehindSplit' },
+    foundBy: { scenario: 'writesBehindSplit' },
   },
   {
     name: 'writes-without-key-queues',
@@ -111,7 +111,7 @@ export const simMutants: readonly SimMutant[] = [
     replace: '(this.#keyQueues, false)',
     about:
       'a write overtakes an earlier one of its client to the same key, which is backing off or is in a broken connection',
-    foundBy: { seed: 1, focus: 'network', steps: 120 },
+    foundBy: { focus: 'network', steps: 120, attempts: 100 },
   },
   {
     name: 'write-outside-the-shard',
@@ -120,7 +120,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (!shard.contains(this.keyAt(at)))',
     replace: 'if (false)',
     about: 'a write that was proposed before a split is applied by the shard that lost its key (INV-45)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesBehindSplit' },
+    foundBy: { scenario: 'writesBehindSplit' },
   },
   {
     name: 'read-without-asking',
@@ -129,7 +129,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'group.readIndex((failure) => {',
     replace: 'void Promise.resolve(null).then((failure) => {',
     about: 'a replica serves a linearizable read from its local state (thesis §6.4)',
-    foundBy: { seed: 1, focus: 'network', steps: 120 },
+    foundBy: { focus: 'network', steps: 120, attempts: 100 },
   },
   {
     name: 'proof-lasts-too-long',
@@ -138,7 +138,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'ageMs >= maxStalenessMs * usableShare',
     replace: 'ageMs >= maxStalenessMs * 2',
     about: 'a replica answers alone for twice the staleness bound (INV-17)',
-    foundBy: { seed: 1, focus: 'staleness', steps: 120 },
+    foundBy: { focus: 'staleness', steps: 120, attempts: 100 },
   },
   {
     name: 'proof-ignores-suspension',
@@ -165,7 +165,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return proof.revision;',
     replace: 'return 0;',
     about: 'a bounded read misses an acknowledged commit whose secondary is still locked (INV-17)',
-    foundBy: { seed: 1, focus: 'staleness', steps: 120 },
+    foundBy: { focus: 'staleness', steps: 120, attempts: 100 },
   },
   {
     name: 'merged-locks-count-as-young',
@@ -183,7 +183,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (isLate && (hasExpiry || locks?.putCount !== lockPuts))',
     replace: 'if (false)',
     about: 'a scan that waited for the disk ignores the locks that were taken meanwhile',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'scanIsOvertaken' },
+    foundBy: { scenario: 'scanIsOvertaken' },
   },
   {
     name: 'get-sees-a-later-write',
@@ -238,7 +238,7 @@ export const simMutants: readonly SimMutant[] = [
     replace:
       'ctx.batch.deleteRange(source.shardKeys.start, source.shardKeys.end); tombstoneReplica(ctx.batch, source.shard, source.replicaId);',
     about: 'destroying a merged source deletes rows that now belong to its target (INV-46)',
-    foundBy: { seed: 5, focus: 'shards', steps: 120 },
+    foundBy: { focus: 'shards', steps: 120, attempts: 100 },
   },
   {
     name: 'watch-that-outlives-its-shard',
@@ -247,7 +247,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.kv.watches.shardChanged(shardId);',
     replace: '',
     about: 'a watcher waits for changes at a store that no longer leads their shard',
-    foundBy: { seed: 4, focus: 'watches', steps: 120 },
+    foundBy: { focus: 'watches', steps: 120, attempts: 100 },
   },
   {
     name: 'forget-who-is-gone',
@@ -256,7 +256,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const unseen = new Set(this.#known.keys());',
     replace: 'const unseen = new Set();',
     about: 'a watcher never learns of entries that were deleted while it was disconnected',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'watcherMissesDelete' },
+    foundBy: { scenario: 'watcherMissesDelete' },
   },
   {
     name: 'commit-at-any-time',
@@ -265,7 +265,7 @@ export const simMutants: readonly SimMutant[] = [
     find: "if (step?.content.$case === 'commit' && isPastDeadline(step.content.value.earliest, step.content.value, revision))",
     replace: 'if (false)',
     about: 'a transaction is committed although others have rolled back its locks (INV-49)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'coordinatorStalls' },
+    foundBy: { scenario: 'coordinatorStalls' },
   },
   {
     name: 'check-without-a-lock',
@@ -274,7 +274,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'for (const key of write.checkKeys)\n        writes.set(',
     replace: 'for (const key of [])\n        writes.set(',
     about: 'a key that a transaction has checked changes before it is committed: write skew (INV-49)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'transactionsCross' },
+    foundBy: { scenario: 'transactionsCross' },
   },
   {
     name: 'range-without-a-lock',
@@ -283,7 +283,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'for (const range of step.ranges)',
     replace: 'for (const range of [])',
     about: 'a key is inserted into a range between its validation and the commit: a phantom (INV-49)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'transactionsCross' },
+    foundBy: { scenario: 'transactionsCross' },
   },
   {
     name: 'split-without-its-locks',
@@ -292,7 +292,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const { right: locks, leftRows, boundaryRow } = this.locks.splitAt(engineKey);',
     replace: 'this.locks.splitAt(engineKey); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
     about: 'the new shard of a split does not inherit its locks (INV-49)',
-    foundBy: { seed: 2, focus: 'transactions', steps: 120 },
+    foundBy: { focus: 'transactions', steps: 120, attempts: 100 },
   },
   {
     name: 'read-past-a-lock',
@@ -301,7 +301,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const conflict = locks.findReadConflict(key);',
     replace: 'const conflict = null;',
     about: 'a read returns a value that a committed transaction has replaced (INV-49)',
-    foundBy: { seed: 1, focus: 'staleness', steps: 120 },
+    foundBy: { focus: 'staleness', steps: 120, attempts: 100 },
   },
   {
     name: 'expire-by-the-leaders-own-clock',
@@ -310,7 +310,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.isClockBehind = true;',
     replace: 'return true;',
     about: 'an entry that one leader found expired reappears under another one (INV-48)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'leaderClockLags' },
+    foundBy: { scenario: 'leaderClockLags' },
   },
   {
     name: 'clock-that-goes-back',
@@ -319,7 +319,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'Math.max(1, this.timeMs, stamp.timeMs, countedMs)',
     replace: 'Math.max(1, stamp.timeMs)',
     about: 'a leader whose clock is behind sets the time of the shard back (INV-48)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'leaderClockLags' },
+    foundBy: { scenario: 'leaderClockLags' },
   },
   {
     name: 'revision-advances-time',
@@ -328,7 +328,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'Math.max(1, this.timeMs, stamp.timeMs, countedMs)',
     replace: 'Math.max(1, Math.floor(this.revision / 1000), stamp.timeMs, countedMs)',
     about: 'the cleanup of a transaction makes entries expire early (INV-48)',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'revisionRunsAhead' },
+    foundBy: { scenario: 'revisionRunsAhead' },
   },
   {
     name: 'own-clock-is-cluster-time',
@@ -337,7 +337,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '(this.#offsetMs ?? this.trusted.offsetMs)',
     replace: 'this.trusted.offsetMs',
     about: 'a store that starts with a wrong clock is not outvoted (INV-48)',
-    foundBy: { seed: 7, focus: 'expiry', steps: 120 },
+    foundBy: { focus: 'expiry', steps: 120, attempts: 100 },
   },
   {
     name: 'jump-is-trusted',
@@ -346,7 +346,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'Math.abs(deviationMs) > slewDistanceMsMax',
     replace: '(this.offsetMs += deviationMs)',
     about: 'a jump of all wall clocks becomes the cluster time (INV-48)',
-    foundBy: { seed: 1, focus: 'expiry', steps: 120 },
+    foundBy: { focus: 'expiry', steps: 120, attempts: 100 },
   },
   {
     name: 'remove-what-was-renewed',
@@ -355,7 +355,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'row !== null && isExpired(row, machine.timeUs)',
     replace: 'row !== null',
     about: 'an entry is removed because of a TTL index row from before its renewal (INV-50)',
-    foundBy: { seed: 1, focus: 'expiry', steps: 120 },
+    foundBy: { focus: 'expiry', steps: 120, attempts: 100 },
   },
   {
     name: 'no-hint-after-renewal',
@@ -364,7 +364,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'replicas.ttlIndex.add(batch, key, expiresAtMs);',
     replace: '{ }',
     about: 'an entry that was renewed is never found when it expires (INV-50)',
-    foundBy: { seed: 3, focus: 'expiry', steps: 120 },
+    foundBy: { focus: 'expiry', steps: 120, attempts: 100 },
   },
   {
     name: 'snapshot-without-hints',
@@ -373,7 +373,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '?.mayExpire === true',
     replace: '?.mayExpire === null',
     about: 'a replica that began with a snapshot never removes expired entries (INV-50)',
-    foundBy: { seed: 25, focus: 'expiry', steps: 120 },
+    foundBy: { focus: 'expiry', steps: 120, attempts: 300 },
   },
   {
     name: 'lock-without-end',
@@ -382,7 +382,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
     about: 'a holder that was partitioned or paused continues as if it held its lock',
-    foundBy: { seed: 15, focus: 'locks', steps: 120 },
+    foundBy: { focus: 'locks', steps: 120, attempts: 300 },
   },
   {
     name: 'lock-that-waits-for-its-timer',
@@ -391,7 +391,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
     about: 'a holder continues after a stall until a timer reports that its lock is lost',
-    foundBy: { seed: 10, focus: 'locks', steps: 120 },
+    foundBy: { focus: 'locks', steps: 120, attempts: 300 },
   },
   {
     name: 'holding-nothing',
@@ -400,7 +400,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 2, focus: 'locks', steps: 400 },
+    foundBy: { focus: 'locks', steps: 400, attempts: 100 },
   },
   {
     name: 'wait-for-a-store-that-is-down',
@@ -409,7 +409,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return checkStoresPresent([storeId], view) ?? wait(reason);',
     replace: 'return wait(reason);',
     about: 'a move to a store that died holds its shard for a quarter of an hour',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'moveToHungStore', stores: 4 },
+    foundBy: { scenario: 'moveToHungStore', stores: 4 },
   },
   {
     name: 'silent-tombstone',
@@ -418,7 +418,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });',
     replace: '',
     about: 'placement never learns that a member of a shard was destroyed because of an outdated configuration',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'memberIsDestroyed' },
+    foundBy: { scenario: 'memberIsDestroyed' },
   },
   {
     name: 'late-commit',
@@ -427,7 +427,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'resolved = lock.revision;',
     replace: '{ }',
     about: 'a revision counts as resolved although a transaction may still commit below it (INV-70)',
-    foundBy: { seed: 1, focus: 'history', steps: 120 },
+    foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   {
     name: 'snapshot-keeps-later-changes',
@@ -436,7 +436,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'change.revision > revision',
     replace: 'false',
     about: 'a snapshot contains changes above its revision',
-    foundBy: { seed: 1, focus: 'history', steps: 120 },
+    foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   {
     name: 'split-forgets-the-log',
@@ -445,7 +445,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'inherited: listStreams(history, parent)',
     replace: 'inherited: []',
     about: 'the new shard of a split lacks the earlier changes of its keys (INV-71)',
-    foundBy: { seed: 2, focus: 'history', steps: 120 },
+    foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   {
     name: 'resumed-snapshot-stays-torn',
@@ -454,7 +454,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'position = yield* this.#alignSpans(position, timelines);',
     replace: '',
     about: 'an ordered feed that is resumed during its initial entries leaves half a transaction in its copy',
-    foundBy: { seed: 3, focus: 'history', steps: 120 },
+    foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   ...ageingMutants,
   ...regressions,

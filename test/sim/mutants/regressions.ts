@@ -18,7 +18,7 @@ export const regressions: readonly Regression[] = [
     replace: 'if (false) {\n            markReached(',
     about: 'a member that restarts alone as a learner never applies the entry that made it a voter',
     mark: 'replica-starts-with-unapplied-entries',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'soleMemberRestarts' },
+    foundBy: { scenario: 'soleMemberRestarts' },
   },
   {
     name: 'source-always-follows-target',
@@ -28,7 +28,7 @@ export const regressions: readonly Regression[] = [
     replace: 'this.#transferLeadership(source, group, replica.replicaId);',
     about: 'a merge never ends if the target leads on a store where the source cannot (INV-46)',
     mark: 'merge-requests-target-leadership',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'mergeWithLostSource' },
+    foundBy: { scenario: 'mergeWithLostSource' },
   },
   {
     name: 'record-deleted-first',
@@ -38,7 +38,7 @@ export const regressions: readonly Regression[] = [
     replace: 'const locks = held;',
     about: 'a commit record is deleted before the locks of its transaction are resolved (INV-49)',
     mark: 'orphaned-record-resolved',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'commitAcrossPartition' },
+    foundBy: { scenario: 'commitAcrossPartition' },
   },
   {
     name: 'joiner-keeps-first-members',
@@ -48,7 +48,7 @@ export const regressions: readonly Regression[] = [
     replace: '',
     about: 'a new placement member never joins if all members that it knew leave before its first snapshot',
     mark: 'stateless-member-learns-members',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'joinerIsCutOff' },
+    foundBy: { scenario: 'joinerIsCutOff' },
   },
   {
     name: 'joiner-denies-bootstrap',
@@ -58,7 +58,7 @@ export const regressions: readonly Regression[] = [
     replace: 'await catchUp(ctx).catch(() => {});',
     about: 'a new placement member reports that its cluster is not bootstrapped',
     mark: 'stateless-member-gets-request',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'joinerIsCutOff' },
+    foundBy: { scenario: 'joinerIsCutOff' },
   },
   {
     name: 'lock-ages-twice',
@@ -78,7 +78,7 @@ export const regressions: readonly Regression[] = [
     replace: '',
     about: 'a store that shuts down gracefully leaves the locks of its Redis clients behind',
     mark: 'close-awaits-lock-resolution',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'frontendCloses' },
+    foundBy: { scenario: 'frontendCloses' },
   },
   {
     name: 'lookup-stays-with-member',
@@ -98,7 +98,7 @@ export const regressions: readonly Regression[] = [
     replace: 'of [])',
     about: 'a placement member that missed its removal, and knows only removed members, campaigns forever',
     mark: 'former-member-notified',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'memberMissesRemoval' },
+    foundBy: { scenario: 'memberMissesRemoval' },
   },
   {
     name: 'joiner-rejects-notices',
@@ -108,7 +108,7 @@ export const regressions: readonly Regression[] = [
     replace: 'findClusterError(member.state.clusterId, clusterId)',
     about: 'a new placement member that knows no other member never notices its removal',
     mark: 'stateless-member-notified',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'joinerIsRemoved' },
+    foundBy: { scenario: 'joinerIsRemoved' },
   },
   {
     name: 'repair-awaits-restarted-store',
@@ -118,7 +118,7 @@ export const regressions: readonly Regression[] = [
     replace: '',
     about: 'a time repair waits for a store that has restarted and lost the command',
     mark: 'time-repair-loses-store',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'restartDuringRepair' },
+    foundBy: { scenario: 'restartDuringRepair' },
   },
   {
     name: 'store-forgets-members',
@@ -128,7 +128,7 @@ export const regressions: readonly Regression[] = [
     replace: '',
     about: 'a restarted store knows only the placement members in its configuration, which were all removed',
     mark: 'store-loads-member-list',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'storeHasOldConfiguration' },
+    foundBy: { scenario: 'storeHasOldConfiguration' },
   },
   {
     name: 'no-quorum-check',
@@ -138,6 +138,6 @@ export const regressions: readonly Regression[] = [
     replace: 'true',
     about: 'placement removes a live voter while another one is down',
     mark: 'change-would-lose-quorum',
-    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'liveVoterIsRemoved' },
+    foundBy: { scenario: 'liveVoterIsRemoved' },
   },
 ];
