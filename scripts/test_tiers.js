@@ -108,6 +108,10 @@ export const nightlyParts = {
       ...['placement/planning/sim_cases.', 'placement/services/large_keyspace.', 'cluster/hostile.', 'cluster/sites.'],
     ],
   },
+  model: {
+    subject: 'the largest cases of the model of splits and merges',
+    files: ['lifecycle_model/large_cases.'],
+  },
   seeds: {
     subject: '125 seeds of the simulator',
     files: ['sim/many_seeds.'],

@@ -33,6 +33,7 @@ jobs:
             tools,
             commands,
             load,
+            model,
             seeds,
             seeds2,
             seeds3,

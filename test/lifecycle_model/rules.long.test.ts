@@ -1,0 +1,45 @@
+import t from 'tap';
+import { testModel } from './spin.js';
+
+testModel(t, 'all properties hold with an outage and a pause', { operations: 3, switches: ['OUTAGE', 'PAUSE'] });
+
+testModel(t, 'rule 1 is needed, even with a list that never forgets', {
+  operations: 2,
+  switches: ['WITHOUT_BOUND_MARKS', 'UNBOUNDED_LIST', 'CHECK_SERVED'],
+  violation: 'a source waits for ever',
+});
+
+testModel(t, 'rule 2 is needed', {
+  operations: 2,
+  switches: ['WITHOUT_KEY_VERSIONS', 'CHECK_ROUTED'],
+  violation: 'placement stays wrong',
+});
+
+testModel(t, 'rule 3 is needed', {
+  operations: 2,
+  switches: ['WITHOUT_NEIGHBOUR_WAIT', 'CHECK_INTACT'],
+  violation: 'an intact member is destroyed or quarantined',
+});
+
+testModel(t, 'rule 4 is needed', {
+  operations: 1,
+  switches: ['WITHOUT_CREATION_BY_VOTE', 'OUTAGE', 'CHECK_SERVED'],
+  violation: 'a shard with a majority elects no leader',
+});
+
+testModel(t, 'rule 5 is needed', {
+  operations: 1,
+  switches: ['WITHOUT_REUSABLE_IDS', 'PAUSE', 'CHECK_INTACT'],
+  violation: 'an intact member is destroyed or quarantined',
+});
+
+testModel(t, 'an upgrade from 0.5.0 is safe at any moment, and the cluster settles', {
+  operations: 2,
+  switches: ['UPGRADE'],
+});
+
+testModel(t, 'a merge that 0.5.0 prepared can need a recovery once the list forgets', {
+  operations: 2,
+  switches: ['UPGRADE', 'NO_RECOVERY', 'CHECK_SERVED'],
+  violation: 'a source waits for ever',
+});
