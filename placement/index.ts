@@ -58,15 +58,15 @@
  * carried out returns a structured blocking reason (planning/blocking_reason.ts). planning/explain.ts calls
  * the same functions to explain the decisions about one shard or store.
  *
- * Operators survive a change of the placement leader, because the log records what the next leader needs to
- * resume them (operators/operator_journal.ts).
+ * Operators that copy data or that an administrator requested survive a change of the placement leader,
+ * because the log records what the next leader needs to resume them (operators/operator_journal.ts).
  *
  * These rules keep balancing from oscillating:
  *
  * - A replica moves from a store with a higher score to one with a lower score, and only if the source's
  *   score stays at least as high as the target's.
  * - Changes in flight are counted as complete.
- * - Scores within one percent of each other are considered equal.
+ * - Scores within one shard, or one percent of the fair share, are considered equal.
  * - Store weights change in steps of one sixteenth.
  * - A shard has a cooldown after it was moved.
  *
@@ -74,7 +74,8 @@
  *
  * A new keyspace passes through three phases (state/keyspace_table.ts). In `planning`, its shards are written
  * to the log in chunks. In `creating`, the stores create them. Then it is `ready`. A new leader removes
- * keyspaces that are still in `planning`, which is safe because no store knows about them yet.
+ * keyspaces that are still in `planning`, which is safe because no store knows about them yet, or because
+ * they were being dropped.
  *
  * Any member serves lookups from its own state. If a lookup finds nothing, the member catches up with the
  * leader and looks again, because its state may be stale. Writes, and reads of the view, are served by the
@@ -92,7 +93,7 @@
  *   member learns of its removal by polling the others, and exits (members/removal_watch.ts). The leader
  *   sends the current member list to both (members/member_notices.ts).
  * - The member list is piggybacked on the messages to stores and clients. A member is removed only when every
- *   store knows a remaining voter (members/member_removals.ts).
+ *   store that is not down knows a remaining voter (members/member_removals.ts).
  *
  * Shards come and go, so what an administrator wants is stored by keys. A policy can have ranges with rules
  * of their own (planning/rules/resolved_policy.ts). The manual addition or removal of a replica is recorded
@@ -101,9 +102,9 @@
  * there before anything else, and no merge crosses one.
  *
  * Small shards are merged by default (planning/checkers/merge_checker.ts). Otherwise, shards emptied by
- * deletions would go unnoticed and cost memory and reports indefinitely. A merge never undoes a split that an
- * administrator requested or that is still needed. Merges have the lowest priority: few run concurrently, and
- * they count against the limits for balancing, not those for repairs.
+ * deletions would go unnoticed and cost memory and reports indefinitely. A merge does not undo a split that
+ * is recent or still needed, but it can undo a manual split after the cooldown. Merges have the lowest
+ * priority: few run concurrently, and they count against the limits for balancing, not those for repairs.
  *
  * Unsafe recovery restores shards that have permanently lost a majority of their voters (recovery/,
  * services/recover_service.ts, store/replicas/replica_recovery.ts; INV-47). It runs only when an
@@ -131,7 +132,6 @@
  * Missing:
  *
  * - Shards with learners cannot be merged, so a keyspace whose policy has learners is never merged.
- * - A load-based split divides a shard near the middle of its keys, not of its load.
  * - Each new leader restarts the measurement of a drain's rate.
  * - A merge in progress can be rolled back only through the target's log, so the source shard is unavailable
  *   while the target has no quorum.

@@ -26,6 +26,8 @@
  * - expiry/: the TTL index and the removal of expired entries
  * - activity/: request counts, hot keys, slow requests and the records for the audit log
  * - quotas/: the storage quotas and rate limits of keyspaces
+ * - memory/: the memory budget (store_memory.ts)
+ * - mirror/: the role, claim and cursor that a shard keeps for a mirror
  * - clock/: the cluster time, and the repair of shards whose time is ahead of it
  * - snapshots/: creating and installing shard snapshots
  * - placement/: the session with the placement leader, its commands and the store's reports
@@ -44,5 +46,6 @@
  * store.ts connects these parts without depending on a process, so that the simulator can run them.
  * store_server.ts adds directories, sockets and RocksDB, and run_store.ts adds flags and signals.
  *
- * Limitations: the staleness of a stale read is not bounded.
+ * Limitations: a stale read can be of any age unless it sets a staleness bound (kv/freshness.ts).
+ * docs/known_issues.md lists the known faults.
  */

@@ -82,7 +82,7 @@ function hostMetrics({ counter, gauge }: Meter, store: Store): void {
   counter('beats_sent_total', 'Store heartbeats sent.', () => host().beatsSent);
   counter(
     'raft_messages_dropped_total',
-    'Raft messages dropped because of an unknown store, a missing connection or a full mailbox.',
+    'Raft messages dropped because of an unknown store, a missing connection, a full queue or a full disk.',
     () => host().messagesDropped,
   );
   counter('log_compactions_total', 'Raft log compactions.', () => host().compactions);

@@ -1,6 +1,6 @@
 /**
  * The hook through which servers and salvage recognize directory format 1, which the preview of 0.1.0 wrote.
- * Servers reject such a directory, and salvage reads it through migration.ts.
+ * Servers reject such a directory, and salvage reads it through src/tools/salvage/format1.
  */
 import { z } from 'zod';
 

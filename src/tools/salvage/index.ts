@@ -10,7 +10,8 @@
  *     resolve the locks of unfinished transactions  resolve_transactions.ts
  *     write the entries and settings                read_range.ts, save_keyspace.ts, save_settings.ts
  *
- * directory_format.ts has what depends on a directory's format. src/compat implements it for old releases.
+ * directory_format.ts has what depends on a directory's format. format1/ implements it for the preview of
+ * 0.1.0.
  *
  * Limitation: all directories must be readable on one machine.
  */
