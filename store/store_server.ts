@@ -311,7 +311,14 @@ export class StoreServer {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: this.#tls !== null,
     };
-    const gateway = { definition: GatewayService, bounds: gatewayRequestBounds, directMethods: gatewayDirectMethods };
+    const admit: Admit = (caller) => store.access.admit(caller);
+    const callers = { clusterId: store.kv.clusterId, admit };
+    const gateway = {
+      definition: GatewayService,
+      callers,
+      bounds: gatewayRequestBounds,
+      directMethods: gatewayDirectMethods,
+    };
     this.#gateway = new LazyService(gateway, () => this.#loadGateway(store, streams), logger);
     return [
       kvGrpcService(store.kv),

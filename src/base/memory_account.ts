@@ -7,6 +7,17 @@ export interface AccountLimits {
   readonly reservedBytes?: number;
 }
 
+/** The share of an account that one request may need. It must also fit beside the usual small ones. */
+const largestRequestShare = 7 / 8;
+/** The share that a large request must leave free for the small ones that follow it. */
+const headroomShare = 1 / 64;
+
+/** The message for a request that does not fit even into an idle store, so that a retry cannot help. */
+export function describeMemoryLack(bytesMax: number): string {
+  const problem = `the request needs more than the ${Math.floor(bytesMax / 2 ** 20)} MiB of memory that this store has for one`;
+  return `${problem}: split it, or raise the store's memory_bytes`;
+}
+
 /**
  * Counts the memory that is held for one purpose. Accounts form a tree: the bytes of an account also count in
  * its parent, so the limits of siblings may add up to more than their parent's. A parent is always charged
@@ -22,6 +33,7 @@ export class MemoryAccount {
   readonly #countMax: number;
   readonly #reservedBytes: number;
   #parent: MemoryAccount | null;
+  #largeRequest: object | null = null;
 
   constructor(limits: AccountLimits = {}, parent: MemoryAccount | null = null) {
     this.bytesMax = limits.bytesMax ?? Infinity;
@@ -51,6 +63,34 @@ export class MemoryAccount {
    */
   isFairShare(heldBytes: number): boolean {
     return heldBytes <= this.freeBytes;
+  }
+
+  /** The size above which a request must fail permanently, instead of asking admit(). */
+  get requestBytesMax(): number {
+    return Math.floor(this.bytesMax * largestRequestShare);
+  }
+
+  /**
+   * Whether a request may continue while its client holds `heldBytes`, which have been added already. One
+   * request at a time may exceed the fair share, and keeps that right until dismiss(). The others yield to it
+   * as it grows, so large requests that compete cannot all fail.
+   */
+  admit(request: object, heldBytes: number): boolean {
+    if (this.isLarge(request)) return this.freeBytes >= 0;
+    if (this.isFairShare(heldBytes)) return true;
+    if (this.#largeRequest !== null || this.freeBytes < this.bytesMax * headroomShare) return false;
+    this.#largeRequest = request;
+    return true;
+  }
+
+  /** Whether this is the request that may exceed its fair share. */
+  isLarge(request: object): boolean {
+    return this.#largeRequest === request;
+  }
+
+  /** Every request that was passed to admit() must be dismissed when it releases its bytes. */
+  dismiss(request: object): void {
+    if (this.isLarge(request)) this.#largeRequest = null;
   }
 
   /** A negative number releases bytes. */

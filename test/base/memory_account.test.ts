@@ -38,3 +38,29 @@ t.test('items are counted, and a factor raises both limits', async (t) => {
   account.release(20, 2);
   t.strictSame([account.count, account.bytes], [0, 0]);
 });
+
+t.test('of any large requests that arrive together, one completes, within the limit', async (t) => {
+  const chunkBytes = 10;
+  const failed: number[][] = [];
+  for (let clients = 1; clients <= 12; clients++) {
+    const account = new MemoryAccount({ bytesMax: 8_000 });
+    for (let size = 500; size <= account.requestBytesMax; size += 500) {
+      const requests = Array.from({ length: clients }, () => ({ held: 0 }));
+      const drop = (request: { held: number }): void => {
+        account.add(-request.held);
+        account.dismiss(request);
+        request.held = 0;
+      };
+      // A refused client starts again at once.
+      for (let sent = 0; sent < size; sent += chunkBytes) {
+        for (const request of requests) {
+          account.add(chunkBytes);
+          if (!account.admit(request, (request.held += chunkBytes))) drop(request);
+        }
+      }
+      if (account.freeBytes < 0 || !requests.some(({ held }) => held === size)) failed.push([clients, size]);
+      requests.forEach(drop);
+    }
+  }
+  t.strictSame(failed, []);
+});

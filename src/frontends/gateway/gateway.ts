@@ -11,7 +11,7 @@ import type { GrpcService } from '../../net/transport/port/grpc_server.js';
 import { toCallStatus } from './call_status.js';
 import { consume } from './consumer_stream.js';
 import { changes, watch } from './feeds.js';
-import { findTimeLeftMs, GatewayCall, type GatewayOptions, type GrpcCall } from './gateway_call.js';
+import { findTimeLeftMs, GatewayCall, type GatewayOptions } from './gateway_call.js';
 import { resolveTransaction } from './idempotency.js';
 import { KeyspacePool } from './keyspace_pool.js';
 import { releaseLease, renewLease } from './leases.js';
@@ -32,7 +32,6 @@ type ServedCall = Omit<PlainUnaryCall<unknown>, 'request'>;
 /** The weight of a call that starts at once, because it keeps or ends earlier work, or is a long stream. */
 const unqueued = 0;
 
-const clusterIdKey = 'skerry-cluster-id';
 const cancelledError = new SkerryError('ABORTED', 'the caller cancelled the call');
 const stoppingError = new SkerryError('STORE_UNAVAILABLE', 'this store is shutting down: retry at another store', {
   retryable: true,
@@ -47,14 +46,12 @@ export class Gateway {
   readonly #running = new Set<Promise<void>>();
   readonly #streams = new Set<GatewayCall>();
   readonly #starts: StartQueue;
-  readonly #headers = new Metadata();
   #isClosing = false;
 
   constructor(options: GatewayOptions, streamsMax = openStreamsMax) {
     this.#options = options;
     this.#streamsMax = streamsMax;
     this.#starts = new StartQueue(options.runtime);
-    this.#headers.set(clusterIdKey, String(options.clusterId));
     this.#pool = new KeyspacePool(() => ({ ...options.cluster(), runtime: options.runtime }));
     const implementation: GatewayServer = {
       get: this.#unary('read', get),
@@ -86,6 +83,7 @@ export class Gateway {
     this.service = {
       definition: GatewayService,
       implementation,
+      callers: options,
       bounds: gatewayRequestBounds,
       directMethods: gatewayDirectMethods,
     };
@@ -111,7 +109,6 @@ export class Gateway {
         weight,
         async (call) => {
           const response = await handle(call, grpc.request);
-          grpc.sendMetadata(this.#headers);
           respond(null, response);
         },
         (error) => respond(toCallStatus(error, kind === 'write')),
@@ -119,7 +116,7 @@ export class Gateway {
   }
 
   #stream(
-    grpc: ServedCall & Writable,
+    grpc: ServedCall & Writable & { sendMetadata(metadata: Metadata): void },
     respond: (call: GatewayCall, stream: ResponseStream) => Promise<void>,
     weight = unqueued,
   ): void {
@@ -129,10 +126,10 @@ export class Gateway {
         const message = `this store has ${this.#streams.size} open streams: retry at another store`;
         throw new SkerryError('SERVER_BUSY', message, { retryable: true, details: { limit: 'gateway_streams' } });
       }
-      // A caller that has not been authenticated must not be able to make the store read or send a message.
+      // The token may have been revoked while the call waited for its start.
       call.authorize();
       this.#streams.add(call);
-      const stream = new ResponseStream(this.#options, call, grpc, () => grpc.sendMetadata(this.#headers));
+      const stream = new ResponseStream(this.#options, call, grpc, () => grpc.sendMetadata(new Metadata()));
       try {
         await respond(call, stream);
         grpc.end();
@@ -153,9 +150,8 @@ export class Gateway {
   }
 
   #enter(grpc: ServedCall, weight: number, serve: Serve, fail: (error: SkerryError) => void): void {
-    const rejection = this.#isClosing ? stoppingError : this.#checkCluster(grpc);
-    if (rejection !== null) {
-      fail(rejection);
+    if (this.#isClosing) {
+      fail(stoppingError);
       return;
     }
     const arrivedMs = this.#options.runtime.nowMs();
@@ -182,14 +178,6 @@ export class Gateway {
         this.#running.delete(running);
       });
     this.#running.add(running);
-  }
-
-  /** It comes before authentication, because the caller's token is unknown in another cluster. */
-  #checkCluster({ metadata }: GrpcCall): SkerryError | null {
-    const [requested] = metadata.get(clusterIdKey);
-    if (requested === undefined || requested === String(this.#options.clusterId)) return null;
-    const message = `this store belongs to another cluster than ${clusterIdKey} names: retry at another store`;
-    return new SkerryError('CLUSTER_MISMATCH', message, { retryable: true });
   }
 
   #explain(error: unknown): SkerryError {

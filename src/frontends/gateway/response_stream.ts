@@ -1,8 +1,9 @@
 import type { Writable } from 'node:stream';
 import { timerDelayMsMax } from '../../base/limits.js';
+import { describeMemoryLack } from '../../base/memory_account.js';
 import type { TimerHandle } from '../../base/runtime.js';
 import type { BufferMeter } from '../../client/core/raw_types.js';
-import { SkerryError } from '../../client/errors.js';
+import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { resetCall, sliceResponses } from '../../net/transport/port/http2_sessions.js';
 import type { StreamAccount } from '../shared/index.js';
 import { responseSliceBytes } from '../shared/limits.js';
@@ -60,6 +61,18 @@ export class ResponseStream {
     this.#meteredBytes += bytes;
     this.#account.count(withCopy(this.#meteredBytes) - before);
   };
+
+  /**
+   * Counts data that a retry would need again, however promptly its caller reads.
+   * @throws SkerryError INVALID_ARGUMENT if even an idle store could not hold it
+   */
+  retain(bytes: number): void {
+    const { bytesMax } = this.#options.streams;
+    if (withCopy(this.#meteredBytes + bytes) > bytesMax) {
+      throw invalidArgument('request', 'BATCH_TOO_LARGE', describeMemoryLack(bytesMax));
+    }
+    this.meter(bytes);
+  }
 
   /** @throws SkerryError SERVER_BUSY */
   waitForMemory(): Promise<void> {

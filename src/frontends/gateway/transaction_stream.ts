@@ -196,7 +196,7 @@ class RemoteTransaction {
   }
 
   #charge(name: string, bytes: number): void {
-    this.#responses.meter(bytes - (this.#heldBytes.get(name) ?? 0));
+    this.#responses.retain(bytes - (this.#heldBytes.get(name) ?? 0));
     this.#heldBytes.set(name, bytes);
   }
 }

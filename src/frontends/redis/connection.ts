@@ -1,4 +1,4 @@
-import { MemoryAccount } from '../../base/memory_account.js';
+import { describeMemoryLack, MemoryAccount } from '../../base/memory_account.js';
 import type { Identity } from '../../model/identity.js';
 import { redactSecrets } from '../../base/redact.js';
 import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
@@ -167,13 +167,17 @@ export class Connection extends RedisSession {
   #countIncoming(): void {
     const queuedBytes = this.transaction?.isBroken === false ? this.transaction.bytes : 0;
     this.#incoming.add(this.#parser.heldBytes + queuedBytes - this.#incoming.bytes);
+    if (this.#incoming.bytes <= sparedBytesMax) this.frontend.memory.incoming.dismiss(this);
   }
 
   /** Pausing would not help, because only further input can release this memory. @throws RedisError */
   #checkIncoming(): void {
     this.#countIncoming();
     const { bytes } = this.#incoming;
-    if (bytes <= sparedBytesMax || this.#incoming.isFairShare(bytes)) return;
+    if (bytes <= sparedBytesMax) return;
+    const { incoming } = this.frontend.memory;
+    if (bytes > incoming.requestBytesMax) throw new RedisError(`ERR ${describeMemoryLack(incoming.requestBytesMax)}`);
+    if (incoming.admit(this, bytes)) return;
     throw new RedisError('TRYAGAIN the store is receiving too many large requests; reconnect and retry');
   }
 
@@ -208,6 +212,7 @@ export class Connection extends RedisSession {
     this.#pendingReplies = [];
     this.#pending.close();
     this.#incoming.close();
+    this.frontend.memory.incoming.dismiss(this);
     this.#blocked?.cancel();
     this.#queue.resume();
     this.unwatch();

@@ -72,6 +72,11 @@ export class OpenStreams {
     return this.#memory.bytes;
   }
 
+  /** The bytes that one stream could hold if it were the only one. */
+  get bytesMax(): number {
+    return this.#memory.bytesMax;
+  }
+
   open(owner: StreamOwner): StreamAccount {
     const stream: StreamState = { owner, bytes: 0, blockedAt: null, stalledChecks: 0, cutOffChecks: 0 };
     this.#streams.add(stream);

@@ -28,9 +28,8 @@ export const peersMax = 1024;
 /** Streams that one client connection may have open at a time. */
 export const concurrentStreamsMax = 10_000;
 /**
- * The maximum number of varints in a gRPC request, including tags and lengths. A request is decoded before it
- * is authenticated, and a two-byte element can expand to a hundred bytes. The largest batch has about twenty
- * varints per operation.
+ * The maximum number of varints in a gRPC request, including tags and lengths. A two-byte element can expand
+ * to hundreds of bytes. The largest batch has about twenty varints per operation.
  */
 export const requestNumbersMax = 32 * commandOpsMax;
 /** The same limit for a streamed message, such as a store's report of all its replicas. */
@@ -38,14 +37,31 @@ export const streamedNumbersMax = 2 * frameItemsMax;
 /** The size of a gRPC request. It holds the largest atomic write of the gateway, with its framing. */
 export const grpcRequestBytesMax: number = 96 * 1024 * 1024;
 
-/** The bounds of a service whose requests exceed the usual ones, and have no lists within lists. */
+/** The size of a request to the health and reflection services, which need no token and take only names. */
+export const builtInRequestBytesMax: number = 64 * 1024;
+
+/**
+ * A decoded request is measured in elements. An element takes `bytes` of memory, and covers one message with
+ * this many strings and varints, as in a mutation. Messages count at every level.
+ */
+export const elementSize = { bytes: 512, strings: 2, numbers: 12 } as const;
+
 export interface RequestBounds {
-  /** The fields at the top level, including each element of a list. */
-  readonly fieldsMax: number;
+  readonly bytesMax: number;
+  readonly elementsMax: number;
   readonly numbersMax: number;
 }
-/** An atomic write has up to 131,072 mutations of 12 varints, and as many checks of 6. */
-export const gatewayRequestBounds: RequestBounds = { fieldsMax: 2 * 131_072 + 16, numbersMax: 20 * 131_072 };
+/** The bounds of a service that has none of its own. A nested message takes at least two varints. */
+export const usualRequestBounds: Readonly<Record<'single' | 'streamed', RequestBounds>> = {
+  single: { bytesMax: frameBytesMax, elementsMax: requestNumbersMax / 2, numbersMax: requestNumbersMax },
+  streamed: { bytesMax: frameBytesMax, elementsMax: streamedNumbersMax / 2, numbersMax: streamedNumbersMax },
+};
+/** An atomic write has up to 131,072 mutations of 12 varints, as many checks of 6, and 1,000 messages. */
+export const gatewayRequestBounds: RequestBounds = {
+  bytesMax: grpcRequestBytesMax,
+  elementsMax: 2 * 131_072 + 1_024,
+  numbersMax: 20 * 131_072,
+};
 /** The frequent calls of the gateway, which bypass grpc-js if they are small. */
 export const gatewayDirectMethods: readonly string[] = ['get', 'put', 'delete', 'increment', 'write'];
 /**

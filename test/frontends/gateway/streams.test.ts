@@ -1,5 +1,6 @@
 import { connect } from 'node:http2';
 import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime } from '../../../src/base/runtime.js';
 import { codecs } from '../../../src/client/index.js';
@@ -322,6 +323,14 @@ t.test('a transaction is charged for every write that it keeps', async (t) => {
   t.ok((await heldAfter(...alternating)) > 100 * alternating.length, 'small writes count with their overhead');
   t.equal(await heldAfter(putOf('a', 'v')), withSmallValue);
   transaction.cancel();
+});
+
+t.test('a transaction that can never fit into the store fails permanently', async (t) => {
+  const streams = new OpenStreams(nodeRuntime(), () => true, new MemoryAccount({ bytesMax: 100_000 }));
+  const transaction = new Caller(t, (await gatewayFor(t, cluster, { streams })).address).transaction();
+  await transaction.attempt();
+  const sent = transaction.send({ $case: 'flush', value: true }, { mutations: [putOf('a', 'v'.repeat(100_000))] });
+  await assertRejects(t, sent, { status: 'INVALID_ARGUMENT', message: /memory_bytes/, info: { retryable: 'false' } });
 });
 
 t.test('under memory pressure, a large transaction is ended if its caller is silent, despite heartbeats', async (t) => {

@@ -167,13 +167,17 @@ t.test('incomplete requests and open transactions share the memory of the store'
     connection.receive(input);
     return { connection, written };
   };
-  const multi = open(Buffer.concat([Buffer.from('MULTI\r\n'), setRequest(400_000)]));
-  const [large, small] = [open(setRequest(400_000).subarray(0, -9)), open(setRequest(1_000).subarray(0, -9))];
+  const multi = open(Buffer.concat([Buffer.from('MULTI\r\n'), setRequest(600_000)]));
+  multi.connection.receive(setRequest(1));
+  t.notMatch(multi.written.join(''), /^-/m, 'one request may exceed its fair share');
+  const [large, small] = [open(setRequest(300_000).subarray(0, -9)), open(setRequest(1_000).subarray(0, -9))];
   t.match(large.written.join(''), /^-TRYAGAIN /);
   t.strictSame(small.written, []);
   large.connection.onClose();
   multi.connection.receive(Buffer.from('DISCARD\r\n'));
   t.ok(memory.incoming.bytes < 2_000);
+  t.strictSame(open(setRequest(600_000).subarray(0, -9)).written, [], 'and then the next');
+  t.match(open(setRequest(900_000).subarray(0, -9)).written.join(''), /^-ERR .*memory_bytes/);
 });
 
 t.test('rejects large requests from an unauthenticated client', (t) => {

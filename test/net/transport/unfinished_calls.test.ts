@@ -10,7 +10,7 @@ import type { AddressInfo } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { MemoryAccount } from '../../../src/base/memory_account.js';
-import { boundCalls } from '../../../src/net/transport/port/http2_sessions.js';
+import { boundCalls } from '../../../src/net/transport/port/incoming_messages.js';
 
 const bytesMax = 1_000;
 
@@ -57,12 +57,16 @@ t.test('incomplete gRPC messages use bounded memory', async (t) => {
 
   const [first, second] = sessions;
   const large = call(first);
-  t.equal(await send(large, message(10_000, 400)), 'taken');
-  t.equal(await send(call(first), message(10_000, 300)), 'refused', 'all calls of a connection count together');
+  t.equal(await send(large, message(800, 550)), 'taken', 'one message may exceed its fair share');
+  t.equal(await send(call(first), message(800, 150)), 'taken', 'and leaves a share to its connection');
+  t.equal(await send(call(first), message(800, 100)), 'refused', 'the other calls of a connection count together');
   const other = call(second);
   t.equal(await send(other, Buffer.concat(Array.from({ length: 20 }, () => message(200)))), 'taken');
-  t.equal(await send(other, message(10_000, 200)), 'taken', 'complete messages do not count');
-  large.close();
-  await once(large, 'close');
-  t.equal(await send(call(first), message(10_000, 390)), 'taken', 'finished calls release their memory');
+  t.equal(await send(other, message(800, 100)), 'taken', 'complete messages do not count');
+  t.equal(await send(large, Buffer.alloc(240)), 'refused', 'no message may overdraw the account');
+  const next = call(first);
+  t.equal(await send(next, message(800, 600)), 'taken');
+  next.close();
+  await once(next, 'close');
+  t.equal(await send(call(first), message(800, 600)), 'taken', 'finished calls release their memory');
 });

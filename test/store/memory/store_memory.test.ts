@@ -3,8 +3,7 @@ import { commandBytesMax } from '../../../src/base/limits.js';
 import { transactionBytesMax, transactionKeysMax, transactionReadBytesMax } from '../../../src/client/limits.js';
 import { entryOverheadBytes, responseBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { commandMemoryBytesMax, unreadRepliesMax } from '../../../src/frontends/redis/limits.js';
-import { gatewayRequestBounds, grpcRequestBytesMax } from '../../../src/net/transport/limits.js';
-import { bytesPerField } from '../../../src/net/transport/port/request_bounds.js';
+import { elementSize, gatewayRequestBounds, grpcRequestBytesMax } from '../../../src/net/transport/limits.js';
 import { chooseMemoryBytes } from '../../../store/memory/available_memory.js';
 import { memoryBytesRecommended, requestAccountLimits, requestBytesMin } from '../../../store/memory/limits.js';
 import { createStoreMemory, type StoreMemory } from '../../../store/memory/store_memory.js';
@@ -54,10 +53,10 @@ t.test('a store with too little memory still runs the largest command, and knows
 
 t.test('the recommended memory holds the largest request of each kind', async (t) => {
   const memory = createStoreMemory(memoryBytesRecommended);
-  // A request must leave as much free as it takes.
+  // A request that leaves as much free as it takes need not wait for other large ones.
   t.ok(memory.incoming.fits(2 * grpcRequestBytesMax), 'a gRPC message');
   t.ok(
-    memory.grpc_requests.fits(2 * (grpcRequestBytesMax + gatewayRequestBounds.fieldsMax * bytesPerField)),
+    memory.grpc_requests.fits(2 * (grpcRequestBytesMax + gatewayRequestBounds.elementsMax * elementSize.bytes)),
     'decoded',
   );
   const overheadBytes = 2 * transactionKeysMax * entryOverheadBytes + responseBytesMax;

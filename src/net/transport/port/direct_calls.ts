@@ -3,18 +3,22 @@ import { TLSSocket } from 'node:tls';
 import { type Metadata, type MethodDefinition, type ServerUnaryCall, status, type StatusObject } from '@grpc/grpc-js';
 import type { MemoryAccount } from '../../../base/memory_account.js';
 import { realWallMs } from '../../../base/real_time.js';
+import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { frameMessage, unframeMessage } from '../../rpc/grpc_format.js';
-import { smallResponseBytesMax } from '../limits.js';
-import { droppedResponse, estimateSmallRequest } from './request_bounds.js';
+import { smallResponseBytesMax, usualRequestBounds } from '../limits.js';
+import { UndecodableRequest } from './deferred_request.js';
+import { toStatusHeaders } from './error_status.js';
+import { droppedResponse } from './request_bounds.js';
+import { decodeRequest } from './request_decoder.js';
 
 /*
- * Serves small unary calls on node:http2, without the call objects, interceptors and timers of grpc-js. The
- * handlers and the memory accounts are the same. grpc-js still owns the connection, and gets every call that
- * is not ordinary: one with an unusual header, or whose request is not exactly one valid message in one
- * frame, or does not fit into memory. A frame has at most 16 KiB, which is below all bounds on a request.
+ * Serves small unary calls on node:http2, without the call objects and interceptors of grpc-js. The checks of
+ * the headers (call_gate.ts), the handlers and the memory accounts are the same. grpc-js still owns the
+ * connection, and gets every call whose request is not exactly one valid message in one frame, or does not
+ * fit into memory. A frame has at most 16 KiB, which is below all bounds on a request.
  */
 
-/** What the handler of a direct method may use of its call. It must enforce the deadline itself. */
+/** What the handler of a direct method may use of its call. */
 export interface PlainUnaryCall<Request> extends Pick<
   ServerUnaryCall<Request, unknown>,
   'getAuthContext' | 'getDeadline' | 'getPeer'
@@ -22,8 +26,6 @@ export interface PlainUnaryCall<Request> extends Pick<
   readonly request: Request;
   readonly metadata: Pick<Metadata, 'get'>;
   readonly cancelled: boolean;
-  /** The metadata must not change after its first use. */
-  sendMetadata(metadata: Metadata): void;
   /** A call can have one listener. */
   once(event: 'cancelled', listener: () => void): unknown;
   off(event: 'cancelled', listener: () => void): unknown;
@@ -37,77 +39,35 @@ export interface DirectMethod {
   readonly handle: (call: PlainUnaryCall<unknown>, respond: Respond) => void;
 }
 
-interface SessionParts {
+type AuthContext = ReturnType<PlainUnaryCall<unknown>['getAuthContext']>;
+
+export interface DirectConnection {
+  readonly runtime: Pick<Runtime, 'after'>;
   readonly session: ServerHttp2Session;
   readonly memory: Readonly<Record<'requests' | 'responses', MemoryAccount>>;
   readonly onReset: () => void;
   /** Closes the connection after an exception. */
   readonly onError: (error: unknown) => void;
-}
-
-type AuthContext = ReturnType<PlainUnaryCall<unknown>['getAuthContext']>;
-
-interface Connection extends SessionParts {
-  readonly passOn: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void;
   /** Null until a call needs it. */
   authContext: AuthContext | null;
 }
 
-const unitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 };
-const commonHeaders = { ':status': 200, 'content-type': 'application/grpc+proto', 'grpc-accept-encoding': 'identity' };
+/** A call whose headers have been checked. */
+interface CheckedCall {
+  readonly stream: ServerHttp2Stream;
+  readonly headers: IncomingHttpHeaders;
+  /** The time on the wall clock, or Infinity. */
+  readonly deadline: number;
+  readonly responseHeaders: OutgoingHttpHeaders;
+  /** Gives the call to grpc-js. */
+  readonly passOn: () => void;
+}
+
 const beforeTrailers = { waitForTrailers: true, sendDate: false };
 const withoutBody = { endStream: true, sendDate: false };
 const succeeded = { 'grpc-status': '0' };
 const noMessage = { code: status.UNIMPLEMENTED, details: 'the call has no request message' };
-/** By metadata or status. The refusals of an overloaded server share one status. */
-const convertedHeaders = new WeakMap<object, OutgoingHttpHeaders>();
-
-/**
- * Takes the ordinary calls of `methods`, which are listed by path, before the listeners of a session see
- * them.
- */
-export function serveDirectly(methods: ReadonlyMap<string, DirectMethod>, parts: SessionParts): void {
-  const { session } = parts;
-  const emit: (event: string | symbol, ...args: unknown[]) => boolean = session.emit.bind(session);
-  const passOn: Connection['passOn'] = (stream, headers) => void emit('stream', stream, headers);
-  const connection: Connection = { ...parts, passOn, authContext: null };
-  session.emit = (event: string | symbol, ...args: unknown[]): boolean => {
-    if (event !== 'stream') return emit(event, ...args);
-    const [stream, headers] = args as [ServerHttp2Stream, IncomingHttpHeaders];
-    const method = methods.get(headers[':path'] ?? '');
-    const deadline = method !== undefined && isOrdinary(headers) ? parseDeadline(headers['grpc-timeout']) : null;
-    if (method === undefined || deadline === null) return emit(event, ...args);
-    new DirectCall(connection, method, stream, headers, deadline).listen();
-    return true;
-  };
-}
-
-function isOrdinary(headers: IncomingHttpHeaders): boolean {
-  const isGrpc = headers[':method'] === 'POST' && headers['content-type']?.startsWith('application/grpc') === true;
-  return isGrpc && headers['grpc-encoding'] === undefined;
-}
-
-/** Returns null if the header is malformed. */
-function parseDeadline(timeout: string | string[] | undefined): number | null {
-  if (timeout === undefined) return Infinity;
-  if (typeof timeout !== 'string' || !/^\d{1,8}[HMSmun]$/.test(timeout)) return null;
-  return realWallMs() + Math.floor(parseInt(timeout, 10) * (unitsMs[timeout.slice(-1)] ?? 0));
-}
-
-function toStatusHeaders(error: Partial<StatusObject>): OutgoingHttpHeaders {
-  let headers = convertedHeaders.get(error);
-  if (headers === undefined) {
-    const { code = status.UNKNOWN, details = '', metadata } = error;
-    headers = {
-      ...commonHeaders,
-      'grpc-status': code,
-      'grpc-message': encodeURI(details),
-      ...metadata?.toHttp2Headers(),
-    };
-    convertedHeaders.set(error, headers);
-  }
-  return headers;
-}
+const deadlineExceeded = { code: status.DEADLINE_EXCEEDED, details: 'Deadline exceeded' };
 
 /** The 'close' event follows an error, and does the cleanup. */
 const awaitClose = (): void => undefined;
@@ -116,37 +76,44 @@ function sendTrailers(this: ServerHttp2Stream): void {
   if (!this.closed && !this.destroyed) this.sendTrailers(succeeded);
 }
 
-class DirectCall implements PlainUnaryCall<unknown> {
+export class DirectCall implements PlainUnaryCall<unknown> {
   request: unknown = null;
-  readonly #connection: Connection;
+  readonly #connection: DirectConnection;
   readonly #method: DirectMethod;
   readonly #stream: ServerHttp2Stream;
-  readonly #headers: IncomingHttpHeaders;
-  readonly #deadline: number;
+  readonly #call: CheckedCall;
   #chunk: Buffer | null = null;
-  #responseHeaders: OutgoingHttpHeaders = commonHeaders;
+  #timer: TimerHandle | null = null;
+  #hasExpired = false;
   #requestBytes = 0;
   #responseBytes = 0;
   #onCancelled: (() => void) | null = null;
 
-  constructor(
-    connection: Connection,
-    method: DirectMethod,
-    stream: ServerHttp2Stream,
-    headers: IncomingHttpHeaders,
-    deadline: number,
-  ) {
+  constructor(connection: DirectConnection, method: DirectMethod, call: CheckedCall) {
     this.#connection = connection;
     this.#method = method;
-    this.#stream = stream;
-    this.#headers = headers;
-    this.#deadline = deadline;
+    this.#stream = call.stream;
+    this.#call = call;
   }
 
   listen(): void {
     this.#stream.on('error', awaitClose).on('aborted', this.#connection.onReset).on('close', this.#onClose);
     this.#stream.on('data', this.#onData).on('end', this.#onEnd);
+    const leftMs = this.#call.deadline - realWallMs();
+    if (leftMs !== Infinity) this.#timer = this.#connection.runtime.after(Math.max(0, leftMs), this.#onDeadline);
   }
+
+  /** The client may leave its side of the stream open, so this does not wait for the 'close' event. */
+  readonly #onDeadline = (): void => {
+    if (this.cancelled || this.#stream.headersSent) return;
+    this.#respond(deadlineExceeded);
+    this.#hasExpired = true;
+    if (!this.#stream.readableEnded) this.request = this.#chunk = null;
+    this.#stream.off('close', this.#onClose);
+    this.#onClose();
+    // The client resets the stream at its own deadline.
+    this.#connection.onReset();
+  };
 
   readonly #onData = (chunk: Buffer): void => {
     const earlier = this.#chunk;
@@ -155,21 +122,18 @@ class DirectCall implements PlainUnaryCall<unknown> {
     stream.off('aborted', this.#connection.onReset).off('close', this.#onClose);
     this.#onClose();
     stream.unshift(earlier === null ? chunk : Buffer.concat([earlier, chunk]));
-    this.#connection.passOn(stream, this.#headers);
+    this.#call.passOn();
   };
 
   #accept(chunk: Buffer): boolean {
     const message = unframeMessage(chunk);
     if (message === null) return false;
     const { requests } = this.#connection.memory;
-    try {
-      this.#requestBytes = estimateSmallRequest(message);
-      requests.add(this.#requestBytes);
-      this.request = this.#method.definition.requestDeserialize(message);
-    } catch {
-      // The other path finds the same error, and reports it.
-      return false;
-    }
+    const decoded = decodeRequest(this.#method.definition, message, usualRequestBounds.single, Infinity);
+    // The other path finds the same error, and reports it.
+    if (decoded instanceof UndecodableRequest) return false;
+    requests.add((this.#requestBytes = decoded.memoryBytes));
+    this.request = decoded.request;
     this.#chunk = chunk;
     return requests.isFairShare(this.#requestBytes);
   }
@@ -186,6 +150,7 @@ class DirectCall implements PlainUnaryCall<unknown> {
 
   readonly #onClose = (): void => {
     const { memory, onError } = this.#connection;
+    this.#timer?.cancel();
     memory.requests.add(-this.#requestBytes);
     memory.responses.add(-this.#responseBytes);
     try {
@@ -198,7 +163,7 @@ class DirectCall implements PlainUnaryCall<unknown> {
   readonly #respond: Respond = (error, response) => {
     if (this.cancelled || this.#stream.headersSent) return;
     if (error !== null || response === undefined) {
-      this.#stream.respond(toStatusHeaders(error ?? {}), withoutBody);
+      this.#stream.respond({ ...this.#call.responseHeaders, ...toStatusHeaders(error ?? {}) }, withoutBody);
       return;
     }
     const { responses } = this.#connection.memory;
@@ -208,12 +173,12 @@ class DirectCall implements PlainUnaryCall<unknown> {
       return;
     }
     responses.add((this.#responseBytes = message.length));
-    this.#stream.respond(this.#responseHeaders, beforeTrailers);
+    this.#stream.respond(this.#call.responseHeaders, beforeTrailers);
     this.#stream.on('wantTrailers', sendTrailers).end(frameMessage(message));
   };
 
   get cancelled(): boolean {
-    return this.#stream.closed || this.#stream.destroyed;
+    return this.#hasExpired || this.#stream.closed || this.#stream.destroyed;
   }
 
   /** The call serves as its own metadata, which saves an object. */
@@ -222,16 +187,8 @@ class DirectCall implements PlainUnaryCall<unknown> {
   }
 
   get(name: string): string[] {
-    const value = this.#headers[name] ?? [];
+    const value = this.#call.headers[name] ?? [];
     return typeof value === 'string' ? [value] : value;
-  }
-
-  sendMetadata(metadata: Metadata): void {
-    let headers = convertedHeaders.get(metadata);
-    if (headers === undefined) {
-      convertedHeaders.set(metadata, (headers = { ...commonHeaders, ...metadata.toHttp2Headers() }));
-    }
-    this.#responseHeaders = headers;
   }
 
   once(_event: 'cancelled', listener: () => void): void {
@@ -243,7 +200,7 @@ class DirectCall implements PlainUnaryCall<unknown> {
   }
 
   getDeadline(): number {
-    return this.#deadline;
+    return this.#call.deadline;
   }
 
   getPeer(): string {
@@ -252,8 +209,12 @@ class DirectCall implements PlainUnaryCall<unknown> {
   }
 
   getAuthContext(): AuthContext {
-    return (this.#connection.authContext ??= readAuthContext(this.#connection.session));
+    return getAuthContext(this.#connection);
   }
+}
+
+export function getAuthContext(connection: DirectConnection): AuthContext {
+  return (connection.authContext ??= readAuthContext(connection.session));
 }
 
 function readAuthContext(session: ServerHttp2Session): AuthContext {

@@ -1,4 +1,5 @@
-import { Metadata, type status, type StatusObject } from '@grpc/grpc-js';
+import type { OutgoingHttpHeaders } from 'node:http2';
+import { Metadata, status, type StatusObject } from '@grpc/grpc-js';
 import { ErrorInfo, RetryInfo, Status } from '../../../gen/google/rpc/status_details.js';
 import { encodeGenerated } from '../../wire/generated_messages.js';
 
@@ -21,4 +22,18 @@ export function toErrorStatus(
   const metadata = new Metadata();
   metadata.set('grpc-status-details-bin', encodeGenerated(Status, { code, message, details }));
   return { code, details: message, metadata };
+}
+
+/** The refusals of an overloaded server share one status. */
+const convertedStatuses = new WeakMap<object, OutgoingHttpHeaders>();
+
+/** The status must not change after its first use. */
+export function toStatusHeaders(error: Partial<StatusObject>): OutgoingHttpHeaders {
+  let headers = convertedStatuses.get(error);
+  if (headers === undefined) {
+    const { code = status.UNKNOWN, details = '', metadata } = error;
+    headers = { 'grpc-status': code, 'grpc-message': encodeURI(details), ...metadata?.toHttp2Headers() };
+    convertedStatuses.set(error, headers);
+  }
+  return headers;
 }

@@ -26,19 +26,24 @@ import {
   serverKeepaliveTimeoutMs,
   unfinishedBytesMax,
 } from '../limits.js';
+import { type CallRoute, createResponseHeaders, gateCalls } from './call_gate.js';
+import { type CallerRules, checkCaller, clusterIdKey } from './caller_check.js';
 import { ConnectionGuard } from './connection_guard.js';
-import { type DirectMethod, serveDirectly } from './direct_calls.js';
+import type { DirectMethod } from './direct_calls.js';
 import { addHttp2Options, type CallLabeler, tuneSessions } from './http2_sessions.js';
+import { boundCalls, rejectTooLarge } from './incoming_messages.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
 import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
 import { destroyWhenSilent, resetLimits, retireBeforeResetLimit } from './session_watch.js';
-import { getCallIdentity } from './tls_acceptor.js';
+import { getCallIdentity, hashCallToken } from './tls_acceptor.js';
 
 export interface GrpcService {
   readonly definition: ServiceDefinition;
   readonly implementation: UntypedServiceImplementation;
   readonly bounds?: RequestBounds | undefined;
+  /** If set, callers are authenticated at the headers of each call (call_gate.ts). */
+  readonly callers?: CallerRules | undefined;
   /** The unary methods whose small calls bypass grpc-js (direct_calls.ts). None may be server-only. */
   readonly directMethods?: readonly string[] | undefined;
 }
@@ -97,11 +102,15 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const serviceNames = services.flatMap(({ definition }) => Object.values(definition)[0]?.path.split('/')[1] ?? []);
   const healthNames = ['', ...serviceNames];
   const memory = options.memory ?? createPortMemory();
-  const interceptors = [limitOpenCalls(memory.requests, memory.responses), limitHealthAndReflection(healthNames)];
+  const interceptors = [
+    rejectTooLarge,
+    limitOpenCalls(memory.requests, memory.responses),
+    limitHealthAndReflection(healthNames),
+  ];
   if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
   for (const { definition, implementation, bounds } of services) {
-    server.addService(limitRequests(definition, bounds), implementation);
+    server.addService(limitRequests(definition, bounds, memory.requests), implementation);
   }
   const health = new HealthImplementation();
   const setServing = (serving: boolean): void => {
@@ -112,22 +121,21 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
   const hasResetLimits = addHttp2Options(server, resetLimits);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-  const methods = services.flatMap(({ definition }) => Object.values(definition));
   const injected: ServerHttp2Session[] = [];
   const guard = new ConnectionGuard(logger);
-  const direct = listDirectMethods(services);
+  const routes = listRoutes(services);
   const isTuned = tuneSessions(server, {
     guard,
-    incoming: memory.incoming,
     labelCall: options.labelCall,
-    streamingPaths: new Set(methods.flatMap(({ path, responseStream }) => (responseStream ? path : []))),
     onSession: (session) => {
       injected.push(session);
       const onReset = retireBeforeResetLimit(session, runtime);
-      if (direct.size === 0) return;
-      serveDirectly(direct, { session, memory, onReset, onError: (error) => guard.fail(session, error) });
+      const onError = (error: unknown): void => guard.fail(session, error);
+      boundCalls(session, memory.incoming);
+      gateCalls(routes, { session, runtime, memory, onReset, onError, authContext: null });
     },
   });
+  if (!isTuned) interceptors.push(checkCallersWithoutGate(routes));
   if (!isTuned || !hasResetLimits) {
     logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
   }
@@ -148,13 +156,31 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   return { port: listener.port, server, setServing, close };
 }
 
-function listDirectMethods(services: readonly GrpcService[]): Map<string, DirectMethod> {
-  const methods = services.flatMap(({ definition, implementation, directMethods = [] }) =>
-    directMethods.map(
-      (name) => ({ definition: definition[name], handle: implementation[name] }) as unknown as DirectMethod,
-    ),
-  );
-  return new Map(methods.map((method) => [method.definition.path, method]));
+function listRoutes(services: readonly GrpcService[]): Map<string, CallRoute> {
+  const routes = new Map<string, CallRoute>();
+  for (const { definition: methods, implementation, callers, directMethods = [] } of services) {
+    const responseHeaders = createResponseHeaders(callers);
+    for (const [name, definition] of Object.entries(methods)) {
+      const handle = implementation[name] as unknown as DirectMethod['handle'];
+      const direct = directMethods.includes(name) ? { definition, handle } : null;
+      routes.set(definition.path, { hasResponseStream: definition.responseStream, callers, responseHeaders, direct });
+    }
+  }
+  return routes;
+}
+
+/** The gate needs the internals of grpc-js. Even without them, no call may reach the wrong cluster. */
+function checkCallersWithoutGate(routes: ReadonlyMap<string, CallRoute>): ServerInterceptor {
+  return ({ path }, call) => {
+    const rules = routes.get(path)?.callers;
+    const onReceiveMetadata = (metadata: Metadata, next: (metadata: Metadata) => void): void => {
+      const caller = { identity: getCallIdentity(call), tokenHash: hashCallToken(metadata) };
+      const rejection = rules === undefined ? null : checkCaller(rules, metadata.get(clusterIdKey)[0], caller);
+      if (rejection === null) next(metadata);
+      else call.sendStatus(rejection);
+    };
+    return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata }) });
+  };
 }
 
 function createPortMemory(): PortMemory {

@@ -5,40 +5,29 @@ import {
   status,
   type StatusObject,
 } from '@grpc/grpc-js';
-import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import type { MemoryAccount } from '../../../base/memory_account.js';
-import { frameBytesMax } from '../../../base/limits.js';
-import { errorMessage } from '../../../base/thrown.js';
-import { type RequestBounds, requestNumbersMax, smallResponseBytesMax, streamedNumbersMax } from '../limits.js';
+import { type RequestBounds, smallResponseBytesMax, usualRequestBounds } from '../limits.js';
 import { DeferredRequest, isDeferred, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
+import { decodeRequest } from './request_decoder.js';
 
 /**
  * Rejects requests that have too many elements or cannot be decoded. The generated decoders impose no limit
  * of their own. The server needs limitOpenCalls(), which sends the rejections.
  */
-export function limitRequests(definition: ServiceDefinition, bounds?: RequestBounds): ServiceDefinition {
+export function limitRequests(
+  definition: ServiceDefinition,
+  bounds?: RequestBounds,
+  requests?: MemoryAccount,
+): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
-    const numbersMax = method.requestStream ? streamedNumbersMax : (bounds?.numbersMax ?? requestNumbersMax);
-    const decode = (bytes: Buffer): object => {
-      if (bounds === undefined && bytes.length > frameBytesMax) throw new TooLargeError(`${frameBytesMax} bytes`);
-      const fields = bounds === undefined ? null : countFields(bytes, bounds.fieldsMax);
-      const reader = new BoundedReader(bytes, numbersMax);
-      // Generated decoders also accept a reader. A pass-through decoder returns the reader unchanged, and its
-      // bytes are decoded elsewhere.
-      const request = Reflect.apply(method.requestDeserialize, method, [reader]) as object;
-      if (request === reader) return bytes;
-      const objectBytes = fields === null ? (numbersMax - reader.left) * bytesPerNumber : fields * bytesPerField;
-      memoryEstimates.set(request, bytes.length + objectBytes);
-      return request;
-    };
+    const methodBounds = bounds ?? usualRequestBounds[method.requestStream ? 'streamed' : 'single'];
+    const account = method.requestStream ? undefined : requests;
     const decodeOrReject = (bytes: Buffer): object => {
-      try {
-        return decode(bytes);
-      } catch (error) {
-        // grpc-js would report an exception as INTERNAL, which leaves the outcome of a write unknown.
-        return toUndecodable(error);
-      }
+      const decoded = decodeRequest(method, bytes, methodBounds, account?.requestBytesMax ?? Infinity);
+      if (decoded instanceof UndecodableRequest) return decoded;
+      memoryEstimates.set(decoded.request, decoded.memoryBytes);
+      return decoded.request;
     };
     const requestDeserialize = isDeferred(method)
       ? (bytes: Buffer): object => new DeferredRequest(bytes.length, () => decodeOrReject(bytes))
@@ -55,45 +44,6 @@ export function limitRequests(definition: ServiceDefinition, bounds?: RequestBou
 
 /** The approximate memory in bytes of each decoded request and each encoded response. */
 const memoryEstimates = new WeakMap<object, number>();
-const bytesPerNumber = 128;
-export const bytesPerField = 512;
-
-class TooLargeError extends Error {
-  constructor(limit: string) {
-    super(`the request has more than ${limit}: split it into several requests`);
-  }
-}
-
-/** Returns what takes the place of a request, until limitOpenCalls() has sent its status. */
-function toUndecodable(error: unknown): UndecodableRequest {
-  const [reason, message] =
-    error instanceof TooLargeError
-      ? ['BATCH_TOO_LARGE', error.message]
-      : ['MALFORMED', `the request is malformed, or has an integer above 2^53 - 1: ${errorMessage(error)}`];
-  const metadata = { field: 'request', reason, retryable: 'false', may_be_applied: 'false' };
-  return new UndecodableRequest(
-    toErrorStatus(status.INVALID_ARGUMENT, message, { reason: 'INVALID_ARGUMENT', metadata }),
-  );
-}
-
-/** Counts the fields at the top level without allocating anything for them. */
-function countFields(bytes: Buffer, fieldsMax: number): number {
-  const reader = new BinaryReader(bytes);
-  let fields = 0;
-  while (reader.pos < reader.len) {
-    if (++fields > fieldsMax) throw new TooLargeError(`${fieldsMax} elements`);
-    const [number, type] = reader.tag();
-    // A group can contain any number of fields, and proto3 has none.
-    if (type === WireType.StartGroup) throw new Error(`field ${number} is a group`);
-    reader.skip(type, number);
-  }
-  return fields;
-}
-
-/** The memory of a request that is too small to exceed a bound. @throws Error if it is malformed */
-export function estimateSmallRequest(bytes: Buffer): number {
-  return bytes.length + countFields(bytes, Infinity) * bytesPerField;
-}
 
 /** It has UNKNOWN instead of RESOURCE_EXHAUSTED, because the request may already have been applied. */
 export const droppedResponse = {
@@ -105,29 +55,6 @@ function busyStatus(): StatusObject {
   const metadata = { limit: 'open_requests', retryable: 'true', may_be_applied: 'false' };
   const message = 'too many large requests: try again';
   return toErrorStatus(status.RESOURCE_EXHAUSTED, message, { reason: 'SERVER_BUSY', metadata });
-}
-
-class BoundedReader extends BinaryReader {
-  left: number;
-
-  constructor(bytes: Buffer, numbersMax: number) {
-    super(bytes);
-    this.left = numbersMax;
-    const read = this.uint32;
-    this.uint32 = () => {
-      this.#count();
-      return read.call(this);
-    };
-  }
-
-  override uint64(): bigint | string {
-    this.#count();
-    return super.uint64();
-  }
-
-  #count(): void {
-    if (--this.left < 0) throw new TooLargeError('the allowed number of elements');
-  }
 }
 
 type ServerMethod = Parameters<ServerInterceptor>[0];
@@ -180,15 +107,17 @@ export function limitOpenCalls(requests: MemoryAccount, responses: MemoryAccount
             this.sendStatus(request.status);
             return;
           }
+          if (handler === null) return;
           const bytes = memoryEstimates.get(request) ?? 0;
           own += bytes;
           requests.add(bytes);
-          if (requests.isFairShare(bytes)) handler?.onReceiveMessage(request);
+          if (requests.admit(this, own)) handler.onReceiveMessage(request);
           else this.sendStatus(busyStatus());
         },
         onReceiveHalfClose: () => handler?.onReceiveHalfClose(),
         onCancel: () => {
           requests.add(-own);
+          requests.dismiss(this);
           own = 0;
           this.#free();
           handler?.onCancel();
