@@ -338,10 +338,8 @@ export class PlacementServer {
 
   /** Starts to participate in Raft. From now on, this member votes. */
   async #startParticipating(member: PlacementMember): Promise<void> {
-    const { memberId } = member.options;
     member.start();
-    const { voters } = member.groupStatus().confState;
-    if (voters.length === 1 && voters[0] === memberId) await this.#untilBootstrapped(member);
+    await this.#untilBootstrapped(member);
   }
 
   /**
@@ -430,14 +428,21 @@ export class PlacementServer {
     lock?.release();
   }
 
+  /** Waits until a sole voter leads and has formed the cluster. Any other member is ready at once. */
   async #untilBootstrapped(member: PlacementMember): Promise<void> {
-    const ready = (): boolean => member.leading !== null && member.state.clusterId !== 0;
+    // After a power cut, the engine can lack voters that the log has, so this can change during the replay.
+    const isSoleVoter = (): boolean => {
+      const { voters, votersOutgoing } = member.groupStatus().confState;
+      return voters.length === 1 && [...voters, ...votersOutgoing].every((id) => id === member.options.memberId);
+    };
+    const ready = (): boolean => !isSoleVoter() || (member.leading !== null && member.state.clusterId !== 0);
     // A single member elects itself. Only a disk failure could prevent that, and that is fatal.
     while (this.#member === member && !ready()) {
       await member.waiters.wait(ready, 1_000);
       this.#options.checkState?.(member);
     }
-    const mark = this.#options.isSeed === true && this.#member === member ? planSingleStart(member.state) : null;
+    const isSeed = this.#options.isSeed === true && this.#member === member && isSoleVoter();
+    const mark = isSeed ? planSingleStart(member.state) : null;
     if (mark !== null) await member.proposer.propose(mark);
   }
 }
