@@ -8,7 +8,7 @@ import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
-import { describeSlowMark } from '../state/slow_marks.js';
+import { describeSlowMark, type SlowMark } from '../state/slow_marks.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
 import { findDependentMachines, findSharedMachine } from '../view/failure_domains.js';
 import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
@@ -106,7 +106,7 @@ function judgeHealth(
       ? []
       : [
           ...findPauseWarnings(work),
-          ...findProbationWarnings(work),
+          ...findSlowStoreWarnings(work),
           ...findZoneWarnings(work.view),
           ...findPolicyWarnings(work.view),
           ...findLimitWarnings(work),
@@ -118,14 +118,27 @@ function judgeHealth(
   return { ...unhealthy, isKnown: work?.view.isHealthKnown() ?? true, issues, warnings, mirrors };
 }
 
-function findProbationWarnings({ view: { slowStores } }: LeaderWork): HealthWarning[] {
-  return slowStores
-    .list()
-    .filter(({ storeId }) => slowStores.isOnProbation(storeId))
-    .map((mark) => ({
+/** A slow store makes the cluster unhealthy only while it leads shards. As a follower, it is a warning. */
+function isSlowLeader(view: LeaderWork['view'], storeId: number): boolean {
+  return !view.slowStores.isOnProbation(storeId) && view.leaders.countOn(storeId) > 0;
+}
+
+function describeSlowStore(mark: SlowMark): HealthWarning {
+  return {
+    problem: `store ${mark.storeId} is marked as slow: it ${describeSlowMark(mark)}`,
+    command: `skerry store drain ${mark.storeId}`,
+  };
+}
+
+function findSlowStoreWarnings({ view }: LeaderWork): HealthWarning[] {
+  const marks = view.slowStores.list().filter(({ storeId }) => !isSlowLeader(view, storeId));
+  return marks.map((mark) => {
+    if (!view.slowStores.isOnProbation(mark.storeId)) return describeSlowStore(mark);
+    return {
       problem: `store ${mark.storeId} was slow (${mark.cause}), and stays marked until it has been stable for a while`,
       command: `skerry events --store ${mark.storeId}`,
-    }));
+    };
+  });
 }
 
 function findOrphanWarnings({ orphans, view }: LeaderWork): HealthWarning[] {
@@ -318,8 +331,8 @@ function findStoreIssues({ view, monitor }: LeaderWork): HealthWarning[] {
     }
     if (report.diskFull) add('has a full disk: delete data, or add a store', 'skerry kv delete --prefix PREFIX');
     if (report.diskStalled) add('has a disk that does not sync', `skerry store drain ${storeId}`);
-    const mark = view.slowStores.isOnProbation(storeId) ? undefined : view.slowStores.get(storeId);
-    if (mark !== undefined) add(`is marked as slow: it ${describeSlowMark(mark)}`, `skerry store drain ${storeId}`);
+    const mark = view.slowStores.get(storeId);
+    if (mark !== undefined && isSlowLeader(view, storeId)) found.push(describeSlowStore(mark));
     const clockErrorS = view.clockErrorS(storeId);
     const isAhead = clockErrorS > 0 ? 'ahead of' : 'behind';
     if (clockErrorS !== 0) add(`has a clock that is ${Math.abs(clockErrorS)} s ${isAhead} the others`, 'timedatectl');

@@ -14,12 +14,8 @@ import { startTour } from './tour.js';
 const installedMiBMax = 140;
 const secondBinding = '@harperfast';
 
-/** Placement marks a store from which other programs take the CPU. Any other problem stays in the text. */
-function withoutSlowStores(text: string): string {
-  return text
-    .replace(/^(healthy\n)?PROBLEM +COMMAND\n(.*(was|marked as) slow.*\n)+/m, 'healthy\n')
-    .replace(/Status: unhealthy(; [^;\n]*marked as slow[^;\n]*)+$/m, 'Status: healthy');
-}
+/** On a busy machine, warnings about slow stores can follow the verdict, which is compared as it is. */
+const slowStoreWarnings = /(?<=^healthy\n)PROBLEM +COMMAND\n(warning: store \d+ (was|is marked as) slow.*\n)+/m;
 
 /** Removes what differs between two tours: the ids, and which shard is in which row. */
 function toShape(line: string): string {
@@ -44,7 +40,10 @@ async function checkTranscripts(
   const printed = stripVTControlCharacters(await runInTerminal(`${commands.join(' && ')}; true`));
   const expected = lines.filter((line) => !line.startsWith('$ ')).join('\n');
   t.equal(
-    withoutSlowStores(printed.replaceAll('\r', '')).replace(/[ \t]+/g, ' '),
+    printed
+      .replaceAll('\r', '')
+      .replace(slowStoreWarnings, '')
+      .replace(/[ \t]+/g, ' '),
     expected.replace(/[ \t]+/g, ' '),
     `the output in ${page}`,
   );
@@ -106,7 +105,7 @@ export async function checkFirstSteps(t: Test, projects: Projects, directory: st
     const leaders = others.filter(isSettled).map(leaderOf);
     process.kill(findPid(leaders.includes(suggested) ? suggested : must(leaders[0], 'a leader')), 'SIGKILL');
     const printed = await waitFor(/RESULT\n/);
-    const shapes = new Set(withoutSlowStores(printed).split('\n').map(toShape));
+    const shapes = new Set(printed.split('\n').map(toShape));
     const documented = blocks('README.md', 'text').join('');
     assertMatch(t, documented, /Status: healthy[^]*kept its leader[^]*elected a new leader/);
     const missing = documented.split('\n').filter((line) => !shapes.has(toShape(line)));

@@ -139,7 +139,10 @@ const faults: Readonly<Record<string, Fault>> = {
   },
 };
 
-/** Returns a function that writes to every shard, lets half a second pass, and returns the findings. */
+/**
+ * Returns a function that writes to every shard, lets half a second pass, and returns the findings. The
+ * warnings about slow stores follow them, as in `skerry cluster health`.
+ */
 async function watchHealth(whole: WholeCluster): Promise<() => Promise<string[]>> {
   const client = await whole.connect();
   await whole.admin((admin) => admin.setSettings({ store_down_ms: 600_000 }));
@@ -151,7 +154,8 @@ async function watchHealth(whole: WholeCluster): Promise<() => Promise<string[]>
       void Promise.allSettled([client.set(key, 'value')]).then(() => writing.delete(key));
     }
     await whole.clock.advance(500);
-    return (await whole.admin((admin) => admin.clusterStatus())).findings;
+    const { findings, warnings } = await whole.admin((admin) => admin.clusterStatus());
+    return [...findings, ...warnings.map(({ problem }) => problem).filter((text) => text.includes('marked as slow'))];
   };
 }
 

@@ -47,12 +47,15 @@ t.test('a store with a slow disk loses its leaders and its follower reads until 
   await load(whole, 6_000, write);
   t.strictSame(await listMarks(whole), [`${slow.storeId} disk`]);
   t.ok(store.multi.leaderCount > 0, 'evictions are paused');
+  const finding = new RegExp(`^store ${slow.storeId} is marked as slow: it has a slow disk \\(a sync takes 30\\d ms`);
+  assertMatch(t, (await admin((one) => one.clusterStatus())).findings, [finding]);
   await admin((one) => one.setSettings({ 'pause.evictions': null }));
   await load(whole, 3_000, write);
   t.equal(store.multi.leaderCount, 0);
   t.equal(await countFollowerReads(), 0);
-  const finding = new RegExp(`^store ${slow.storeId} is marked as slow: it has a slow disk \\(a sync takes 30\\d ms`);
-  assertMatch(t, (await admin((one) => one.clusterStatus())).findings, [finding]);
+  const evicted = await admin((one) => one.clusterStatus());
+  t.strictSame(evicted.findings, [], 'the cluster is healthy once the leaders have moved');
+  t.equal(evicted.warnings.filter(({ problem }) => finding.test(problem)).length, 1);
   const metrics = await placementRegistry(must(findLeading().member, 'a member')).metrics();
   t.ok(metrics.includes(`skerry_placement_store_slow{store="${slow.storeId}",cause="disk"} 1`));
 
