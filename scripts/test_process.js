@@ -16,6 +16,8 @@ const fileSecondsMax = 1_500;
 const killSecondsMax = fileSecondsMax + 30;
 /** The maximum number of lines shown of a failure's diagnostics or of a crashed file's output. */
 const linesShownMax = 40;
+/** What tap itself says about a file without tests. Any other comment of an empty plan is a reason to skip. */
+const emptyPlanComment = 'no tests found';
 
 /**
  * Tests keep all cores busy and run most code only briefly, so helper threads, deep inlining and early
@@ -55,6 +57,7 @@ class FileResult {
   leftOut = 0;
   seconds = 0;
   cpuSeconds = 0;
+  #hasTests = false;
   #parser = new Parser();
   #lastLines = [];
   #beginMs = performance.now();
@@ -84,6 +87,9 @@ class FileResult {
     if ((abnormalEnd !== undefined || !this.#parser.ok) && this.failures.length === 0) {
       this.#fail([this.name], [`it ended with ${abnormalEnd ?? 'invalid output'}:`, ...this.#lastLines]);
     }
+    if (!this.#hasTests && this.skips.length + this.leftOut + this.failures.length === 0) {
+      this.#fail([this.name], ['it ran no test: add one, or skip it with a reason']);
+    }
     return this;
   }
 
@@ -102,12 +108,18 @@ class FileResult {
       this.#count(child, [...path, child.name]);
     });
     parser.on('assert', (result) => {
+      // A subtest counts even without assertions of tap, because a property of fast-check fails by throwing.
+      this.#hasTests = true;
       // This line only summarizes the preceding subtest.
       if (subtestEnds) return void (subtestEnds = false);
       const name = [...path, result.name].join(' > ');
       if (result.skip) return void this.skips.push(`${name}: ${String(result.skip)}`);
       assertions++;
       if (!result.ok && !result.todo) wrong.push(`${name}\n${stringify(result.diag ?? {})}`);
+    });
+    parser.on('plan', ({ end, comment }) => {
+      const reason = comment.replace(/^SKIP\b ?/i, '');
+      if (end === 0 && reason !== '' && reason !== emptyPlanComment) this.skips.push(`${path.join(' > ')}: ${reason}`);
     });
     parser.on('complete', ({ failures }) => {
       // A violated plan produces no failed assertion. At file level, the process's exit and output explain

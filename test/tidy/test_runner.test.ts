@@ -163,3 +163,19 @@ furtherTest(t, 'the further tests that were left out are counted', async (t) => 
   t.match(runFiles(t, code, { ALL_ROUNDS: '' }).stdout, /\n3 further tests were left out.*\n2 passed, 0 failed\n$/);
   t.match(runFiles(t, code, { ALL_ROUNDS: '1' }).stdout, /idle\n5 passed, 0 failed\n$/);
 });
+
+furtherTest(t, 'a file needs a test, a counted skip or a test that was left out', async (t) => {
+  const code = {
+    a: "t.test('asserts by throwing', async () => {});",
+    b: '',
+    c: 't.plan(0);',
+    d: "t.plan(0, 'no addon');",
+    e: "t.test('inner', async (t) => t.plan(0, 'no root'));",
+    f: `import { furtherTest } from ${moduleUrl('test/support/rounds.js')}; furtherTest(t, 'heavy', () => {});`,
+  };
+  for (const ISOLATE of ['', '1']) {
+    const { stdout } = runFiles(t, code, { ISOLATE, ALL_ROUNDS: '', FAIL_ON_SKIP: '1', EXPECTED_SKIPS: 'root' });
+    const verdicts = stdout.slice(stdout.indexOf('files took')).match(/^(FAILED|SKIPPED): test\/\w/gm);
+    t.strictSame(verdicts, ['SKIPPED: test/e', 'FAILED: test/b', 'FAILED: test/c', 'FAILED: test/d'], stdout);
+  }
+});
