@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { packageRoot } from '../../src/base/package_root.js';
+import { buildRelease, type Release, releases, requiresRelease } from '../compat/support/releases.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
@@ -186,7 +187,7 @@ t.test('Prometheus has its own key and verifies the servers', { skip }, async (t
 });
 
 /** Starts a server as the first container of its pod number `index` would, with /config in `folder`. */
-function startPod(server: string, index: number, folder: string, settings: string): Ended {
+function startPod(server: string, index: number, folder: string, settings: string, image = packageRoot): Ended {
   const rendered = helm('template', 'db', chart, '--set', `tls.insecure=true,${settings}`, ...kubeVersion);
   const resources = parseAllDocuments(rendered.stdout).map((document) => document.toJS() as Resource | null);
   const find = (kind: string, name: string) =>
@@ -209,7 +210,7 @@ function startPod(server: string, index: number, folder: string, settings: strin
     environment[name] = expanded.replace(/^\/config/, folder);
   }
   const [program = '', ...args] = command.map((word) => word.replaceAll('/config/', `${folder}/`));
-  return spawnSync(program, args, { cwd: packageRoot, env: environment, encoding: 'utf8' });
+  return spawnSync(program, args, { cwd: image, env: environment, encoding: 'utf8' });
 }
 
 t.test('a member that lost its volume joins the other members, which start as before', { skip }, async (t) => {
@@ -352,13 +353,29 @@ t.test(
 t.test('a store is sized to its memory request, unless it has a limit or a setting', { skip }, async (t) => {
   const findSource = (settings: string): string | undefined =>
     renderPod('store', `tls.insecure=true,${settings}`)?.containers[0]?.env.find(
-      ({ name }) => name === 'SKERRY_STORE_MEMORY_BYTES',
+      ({ name }) => name === 'POD_MEMORY_REQUEST',
     )?.valueFrom?.resourceFieldRef?.resource;
   t.equal(findSource('store.processes=1'), 'requests.memory');
   for (const other of ['resources.limits.memory=4Gi', 'config.memory_bytes=1GiB', 'resources=null']) {
     t.equal(findSource(`store.${other}`), undefined, other);
   }
 });
+
+// A rollback or a pinned `image.tag` runs an earlier release with this chart.
+for (const release of [...(Object.keys(releases) as Release[]).slice(-2), null]) {
+  const options = skip === false && release !== null ? requiresRelease(release) : { skip };
+  t.test(`the image of ${release ?? 'this version'} accepts the settings of the chart`, options, async (t) => {
+    const image = release === null ? packageRoot : await buildRelease(release);
+    const folder = testDirectory(t);
+    const node = `#!/bin/sh\n[ "$1" = bin/skerry.js ] && exit 0\nenv; exec ${process.execPath} "$@" --check`;
+    writeFileSync(join(folder, 'node'), node, { mode: 0o755 });
+    const settings = 'store.redis=true,store.denoKv=true,store.processes=2';
+    const [member, store] = ['placement', 'store'].map((server) => startPod(server, 1, folder, settings, image));
+    for (const pod of [member, store]) assertMatch(t, pod, { status: 0, stderr: /the configuration is valid/ });
+    const hasBudget = store?.stdout.includes(`SKERRY_STORE_MEMORY_BYTES=${2 ** 31}\n`);
+    t.equal(hasBudget, release !== '742047d5', 'a store that knows the setting gets its memory request');
+  });
+}
 
 t.test('a pod with several stores drains, probes and monitors each of them', { skip }, async (t) => {
   const settings = 'tls.insecure=true,store.processes=3,serviceMonitor.enabled=true';

@@ -40,6 +40,10 @@ spec:
             - -c
             - |
               if [ -f /where/labels ]; then export SKERRY_STORE_LABELS="$(cat /where/labels)"; fi
+              # An image before 0.5.0 exits if it is given a memory budget.
+              if [ -n "$POD_MEMORY_REQUEST" ] && node bin/skerry-store.js --help | grep -e --memory-bytes > /dev/null; then
+                export SKERRY_STORE_MEMORY_BYTES="$POD_MEMORY_REQUEST"
+              fi
               for port in {{ $ports }}; do
                 until node bin/skerry.js store drain "${SKERRY_STORE_ADVERTISE_ADDRESS%:*}:$port" --cancel --leaders-only; do sleep 15; done
               done &
@@ -54,7 +58,7 @@ spec:
             {{- $resources := .Values.store.resources | default dict }}
             {{- if and ($resources.requests | default dict).memory (not ($resources.limits | default dict).memory) (not (.Values.store.config | default dict).memory_bytes) }}
             # A store finds a memory limit by itself, but not a request.
-            - { name: SKERRY_STORE_MEMORY_BYTES, valueFrom: { resourceFieldRef: { resource: requests.memory } } }
+            - { name: POD_MEMORY_REQUEST, valueFrom: { resourceFieldRef: { resource: requests.memory } } }
             {{- end }}
             - { name: SKERRY_STORE_ADDRESS, value: "{{ include "skerry.listenHost" . }}:4100" }
             - { name: SKERRY_STORE_ADVERTISE_ADDRESS, value: "$(POD_NAME).{{ .Release.Name }}-store.{{ .Release.Namespace }}.svc:4100" }
