@@ -327,17 +327,13 @@ export const checksumPageRowsMax = 1_024;
 export const checksumPageBytesMax = 256 * 1024;
 /** Checksum reports queued for the placement session. Above this, the oldest is dropped. */
 export const checksumReportsMax = 256;
-/** Merged shards that a shard remembers. Above this, the oldest are forgotten. */
+/** Merged shards that a descriptor lists. From cluster version 12, only messages depend on the list. */
 export const mergedShardsMax = 16;
-/** Descriptors of the latest merges on a store, two for each. Above this, the oldest are dropped. */
-export const mergeEvidenceMax = 256;
 /**
  * How long a merge waits for all source replicas to receive the last entry before it aborts, in milliseconds.
  */
 export const mergeRollbackAfterMs = 5_000;
-/**
- * How long a source's leader waits without a local target before it transfers leadership, in milliseconds.
- */
+/** The interval at which a waiting source asks placement or transfers a leadership, in milliseconds. */
 export const mergeTargetMissingMs = 2_000;
 /** Keys kept as samples of the shard. When there are more, every second one is dropped. */
 export const splitSamplesMax = 4_096;

@@ -174,7 +174,7 @@ export class Store {
       this.multi.setDiskSpaceLevel(level);
     });
     this.#staleReplicas = new StaleReplicas({ ...parts, replicas, fatal });
-    this.#merges = new MergeDriver({ replicas, multi, runtime, logger });
+    this.#merges = new MergeDriver({ ...parts, replicas, multi, fatal });
     this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
     this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });

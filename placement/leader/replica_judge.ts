@@ -1,4 +1,5 @@
 import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { replicaOn } from '../../src/model/shard_rules.js';
 import { replicaQueriesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -35,7 +36,7 @@ export class ReplicaJudge {
     for (const replica of replicas.slice(0, replicaQueriesMax)) {
       const shard = view.state.shards.get(replica.shardId);
       if (shard === undefined) (view.state.wasDropped(replica.keyspaceId) ? verdicts.removed : unknown).push(replica);
-      else if (shard.replicas.some(({ replicaId }) => replicaId === replica.replicaId)) verdicts.members.push(replica);
+      else if (replicaOn(shard, storeId)?.replicaId === replica.replicaId) verdicts.members.push(replica);
       else if (this.#isCurrent(shard.shardId)) verdicts.removed.push(replica);
     }
     if (unknown.length > 0) this.#unknown.set(storeId, unknown.slice(-replicaQueriesMax));

@@ -9,6 +9,7 @@ const plainTexts = {
   votes: 'a majority of the other voters must catch up first',
   switchedOff: 'balancing is switched off',
   paused: 'an administrator has paused this in the cluster settings',
+  upgrading: 'automatic merges wait for cluster version 12: see `skerry cluster version`',
   windowClosed: 'no balance window is open',
   creating: 'a keyspace is being created',
   merging: 'its stores will complete or roll back the merge once the target shard has a quorum',

@@ -115,15 +115,13 @@ export function placementService(member: PlacementMember): PlacementServer {
     }),
     getShardById: local(member, methods.getShardById, async (request, ctx) => {
       checkGeneration(member, request);
-      const { shardId, keyspaceId, startKey } = request;
+      const { shardId, keyspaceId, startKey, isBefore = false } = request;
       const byId = await findUpToDate(ctx, () => member.state.shards.get(shardId));
       // The shard may have been merged into another one. If the caller passed its start key, return the shard
       // that now holds that key.
       const { state } = member;
-      const shard =
-        byId ??
-        state.shards.findMergeTarget(shardId) ??
-        (keyspaceId === 0 ? undefined : state.shards.at(keyspaceId, startKey));
+      const byKey = isBefore ? state.shards.before(keyspaceId, startKey) : state.shards.at(keyspaceId, startKey);
+      const shard = byId ?? state.shards.findMergeTarget(shardId) ?? byKey;
       if (shard === undefined) {
         const owner = keyspaceId === 0 ? member.droppedShards.findKeyspace(shardId) : keyspaceId;
         throw new TypedFailure(state.wasDropped(owner) ? keyspaceNotFound('', owner) : shardNotFound(shardId));

@@ -2,6 +2,7 @@ import { assert, must } from '../../src/base/assert.js';
 import {
   type ClusterVersion,
   initialClusterVersion,
+  lifecycleVersion,
   rangePolicyVersion,
   versionConflict,
   versionHoldKey,
@@ -12,6 +13,7 @@ import { alreadyExists, serverIsBusy } from '../../src/model/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
+import { GapTable } from './gap_table.js';
 import { subtractSpan, toHexSpan, wholeKeyspace } from './hex_spans.js';
 import { containsId, excludeId } from './id_ranges.js';
 import { KeyspaceTable } from './keyspace_table.js';
@@ -51,6 +53,8 @@ export class ClusterState {
   readonly stores = new StoreTable();
   readonly keyspaces = new KeyspaceTable();
   readonly shards = new ShardTable();
+  /** Empty below lifecycleVersion. */
+  readonly gaps = new GapTable();
   readonly overrides = new OverrideTable();
   /** Empty from rangePolicyVersion. */
   readonly targets = new ShardRecords<ShardTarget>();
@@ -217,6 +221,7 @@ export class ClusterState {
     if (nextStoreId === this.#meta.nextStoreId && version > active && version === required) {
       this.#setClusterVersion({ active: version, required });
       this.convertTargets();
+      if (active < lifecycleVersion && version >= lifecycleVersion) this.#dropAllSuperseded();
     }
     return this.clusterVersion.active;
   }
@@ -294,6 +299,7 @@ export class ClusterState {
     const { keyspaceId } = keyspace;
     this.#dropShards(keyspaceId, Infinity);
     this.shards.forgetKeyspace(keyspaceId);
+    if (this.gaps.delete(keyspaceId)) this.#changes.gaps.add(keyspaceId);
     this.#putOverrides({ keyspaceId, ...wholeKeyspace }, []);
     this.keyspaces.delete(keyspace);
     if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
@@ -359,13 +365,9 @@ export class ClusterState {
     if (this.wasMergedOrDropped(shard)) return false;
     const highest = Math.max(shard.shardId, ...shard.replicas.map((r) => r.replicaId));
     if (highest > reportedIdMax) return false;
-    for (const { shardId } of shard.merge?.merged ?? []) {
-      const removed = this.shards.get(shardId);
-      if (removed !== undefined) this.#dropShard(removed);
-    }
-    const holder = this.shards.startingAt(shard.keyspaceId, shard.startKey);
-    if (holder !== undefined && holder.shardId !== shard.shardId) return false;
-    this.#putShard(shard);
+    const isStored =
+      this.clusterVersion.active >= lifecycleVersion ? this.#putByVersion(shard) : this.#putByList(shard);
+    if (!isStored) return false;
     const recovery = this.recoveries.get(shard.shardId);
     if (recovery !== undefined && shard.epoch.confVer >= recovery.epoch.confVer) this.#endRecovery(shard.shardId);
     // Keep the counter above all reported ids, so that no id is allocated twice (INV-43).
@@ -373,12 +375,54 @@ export class ClusterState {
     return true;
   }
 
-  /** Detects a delayed report of a shard that was dropped, or whose keys a later version of another holds. */
+  /** Stores a descriptor so that no key's version goes back (rule 2 of shard_lifecycle.ts). */
+  #putByVersion(shard: ShardRecord): boolean {
+    const { shardId, keyspaceId, startKey, epoch } = shard;
+    if (this.#versionAt(keyspaceId, startKey) > epoch.version) return false;
+    const superseded = this.shards.findSuperseded(shard);
+    const holder = this.shards.startingAt(keyspaceId, startKey);
+    if (holder !== undefined && holder.shardId !== shardId && !superseded.includes(holder)) return false;
+    // These records lose keys, or the new one hides a part of them from lookups.
+    const affected = new Set([this.shards.get(shardId), this.shards.at(keyspaceId, startKey), ...superseded, shard]);
+    for (const record of superseded) this.#dropShard(record);
+    this.#putShard(shard);
+    for (const record of affected) {
+      if (record !== undefined && this.gaps.raiseVersions(this.shards, record)) this.#changes.gaps.add(keyspaceId);
+    }
+    return true;
+  }
+
+  /** Stores a descriptor as the members of earlier releases do, which may be applying the same log. */
+  #putByList(shard: ShardRecord): boolean {
+    for (const { shardId } of shard.merge?.merged ?? []) {
+      const removed = this.shards.get(shardId);
+      if (removed !== undefined) this.#dropShard(removed);
+    }
+    const holder = this.shards.startingAt(shard.keyspaceId, shard.startKey);
+    if (holder !== undefined && holder.shardId !== shard.shardId) return false;
+    this.#putShard(shard);
+    return true;
+  }
+
+  /** Deletes the records of merged shards that the lists of merges had forgotten. */
+  #dropAllSuperseded(): void {
+    for (const { keyspaceId } of this.keyspaces.all()) {
+      for (const shard of this.shards.findOverlapping(keyspaceId)) {
+        if (this.shards.get(shard.shardId) !== undefined) this.#putByVersion(shard);
+      }
+    }
+  }
+
+  #versionAt(keyspaceId: number, encodedKey: Uint8Array): number {
+    const recorded = this.shards.at(keyspaceId, encodedKey)?.epoch.version ?? 0;
+    return Math.max(recorded, this.gaps.versionAt(keyspaceId, encodedKey));
+  }
+
+  /** Detects a delayed report of a shard that was dropped, or whose keys have had a later version. */
   wasMergedOrDropped({ shardId, keyspaceId, startKey, epoch }: Shard): boolean {
     if (this.shards.get(shardId) !== undefined) return false;
     if (this.wasDropped(keyspaceId) || this.keyspaces.get(keyspaceId)?.isDropped === true) return true;
-    const holder = this.shards.at(keyspaceId, Buffer.from(startKey));
-    return holder !== undefined && holder.epoch.version > (epoch?.version ?? 0);
+    return this.#versionAt(keyspaceId, startKey) > (epoch?.version ?? 0);
   }
 
   #tombstoneStores(storeIds: readonly number[]): number {

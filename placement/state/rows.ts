@@ -12,7 +12,7 @@ import { StateChanges } from './state_changes.js';
  *   'a' applied position     'm' counters and cluster id     's' store      'k' keyspace
  *   'd' shard                't' shard target                'r' recovery   'p' placement member
  *   'o' operator             'f' shard whose replicas differ                'x' replica override
- *   'c' access rules, one row as their proto
+ *   'c' access rules, one row as their proto                                'g' gaps of a keyspace
  *
  * An entry of the metadata table is 'p' ‖ 'v' ‖ its key, with the value version u64 ‖ bytes.
  */
@@ -21,6 +21,7 @@ const prefix = 0x70;
 const jsonKinds = {
   stores: 0x73,
   keyspaces: 0x6b,
+  gaps: 0x67,
   targets: 0x74,
   overrides: 0x78,
   recoveries: 0x72,
@@ -72,6 +73,7 @@ export function catalogRows(state: ClusterState): StateRow[] {
 export function rowsWithoutOperators(state: ClusterState): StateRow[] {
   const changes = catalogChanges(state);
   for (const { shardId } of state.shards.all()) changes.shards.add(shardId);
+  for (const { keyspaceId } of state.gaps.all()) changes.gaps.add(keyspaceId);
   for (const { shardId } of state.scrubResults.all()) changes.scrubResults.add(shardId);
   for (const { key } of state.metadata.list('', '')) changes.metadata.add(key);
   return changedRows(state, changes);

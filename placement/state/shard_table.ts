@@ -1,6 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { inRange } from '../../src/model/encoded_key.js';
+import { supersedes } from '../../src/model/shard_lifecycle.js';
 import { shardNotFound } from '../../src/model/wire_errors.js';
 import { TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
@@ -33,7 +34,7 @@ export class ShardTable extends RecordTable<ShardRecord> {
     throw new TypedFailure({ ...shardNotFound(shardId), message });
   }
 
-  /** The shard into which another one was merged, as long as that is remembered. */
+  /** The shard into which another one was merged, if that is remembered. Progress never depends on it. */
   findMergeTarget(mergedShardId: number): ShardRecord | undefined {
     return this.byId.get(this.#holders.get(mergedShardId) ?? 0);
   }
@@ -91,6 +92,22 @@ export class ShardTable extends RecordTable<ShardRecord> {
       if (start.length > 0 && shard.endKey.length > 0 && Buffer.compare(shard.endKey, start) <= 0) continue;
       yield shard;
     }
+  }
+
+  /** The older records whose start keys a descriptor has taken. */
+  findSuperseded(shard: ShardRecord): ShardRecord[] {
+    return [...this.in(shard.keyspaceId, shard.startKey, shard.endKey)].filter((other) => supersedes(shard, other));
+  }
+
+  /** The records of a keyspace that reach into the next one. */
+  findOverlapping(keyspaceId: number): ShardRecord[] {
+    const overlapping: ShardRecord[] = [];
+    let previous: ShardRecord | undefined;
+    for (const shard of this.in(keyspaceId)) {
+      if (previous !== undefined && inRange(shard.startKey, open, previous.endKey)) overlapping.push(previous);
+      previous = shard;
+    }
+    return overlapping;
   }
 
   /** Adds a new shard, or a newer descriptor of one. Its start key must be free. */

@@ -11,6 +11,8 @@ export class StateChanges {
   readonly shards = new Set<number>();
   /** The last descriptors of the shards that were removed with their keyspace. */
   readonly droppedShards: ShardRecord[] = [];
+  /** The ids of the keyspaces whose gaps have changed. */
+  readonly gaps = new Set<number>();
   readonly targets = new Set<number>();
   readonly overrides = new Set<number>();
   /** The keys whose policy or overrides have changed. */

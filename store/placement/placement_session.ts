@@ -209,7 +209,12 @@ export class PlacementSession {
     members.recordSuccess();
     try {
       const { clusterVersion } = response;
-      if (clusterVersion !== undefined && this.#options.clusterVersion.update(clusterVersion)) this.reportNow();
+      if (clusterVersion !== undefined && this.#options.clusterVersion.update(clusterVersion)) {
+        this.reportNow();
+        // Placement may now accept a descriptor that it had to reject at the earlier version.
+        this.#options.reports.reset();
+        this.#scheduleFlush();
+      }
     } catch (error) {
       fatal(error);
       return;

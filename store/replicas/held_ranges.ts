@@ -5,6 +5,9 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 
 type IndexedRange = Pick<Shard, 'shardId' | 'keyspaceId' | 'startKey' | 'endKey'>;
 
+export const sides = ['left', 'right'] as const;
+export type Side = (typeof sides)[number];
+
 /**
  * An index of the key ranges of this store's shards, by keyspace and in key order. It finds the shard that
  * holds a key and the shards that overlap a range. Ranges of one keyspace never overlap on a store (INV-41).
@@ -42,6 +45,15 @@ export class LocalRanges {
   below(keyspaceId: number, endKey: Uint8Array): IndexedRange | undefined {
     const list = this.#keyspaces.get(keyspaceId) ?? [];
     return endKey.length === 0 ? list.at(-1) : list[firstAtOrAfter(list, endKey) - 1];
+  }
+
+  /** The shard here that shares this bound of a range. */
+  adjoining({ keyspaceId, startKey, endKey }: IndexedRange, side: Side): IndexedRange | undefined {
+    const bound = side === 'left' ? startKey : endKey;
+    if (bound.length === 0) return undefined;
+    const range = side === 'left' ? this.below(keyspaceId, bound) : this.find(keyspaceId, bound);
+    const facing = side === 'left' ? range?.endKey : range?.startKey;
+    return facing !== undefined && Buffer.compare(facing, bound) === 0 ? range : undefined;
   }
 
   /** Returns any shard of a keyspace, for reading the properties that all of them share. */

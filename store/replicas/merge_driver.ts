@@ -1,33 +1,39 @@
 import { markReached } from '../../src/base/coverage_marks.js';
+import { isPastEpoch } from '../../src/model/shard_lifecycle.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
-import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
-import { chooseTransferTarget, type Group } from '../../src/consensus/host/host.js';
+import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { Group } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
 import { mergeTargetMissingMs, mergeRollbackAfterMs } from '../limits.js';
+import { isMergeAborted } from '../shard/merge_rules.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
+import { sides } from './held_ranges.js';
 import type { Replicas } from './replicas.js';
+import { lookUpRecord, type RecordSource } from './shard_records.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 
 /**
  * Drives prepared merges to completion on the store that leads the source (merge_rules.ts, INV-46). The next
- * step depends only on the state that this store has applied, so any store can take over:
+ * step depends only on descriptors, so any store can take over:
  *
- *   the target can no longer absorb the source       propose RollbackMerge to the source
+ *   a local replica or placement proves the abort    propose RollbackMerge to the source
  *   another store leads the target                   transfer the source's leadership to that store;
  *                                                    if the source's replica there cannot lead, request
  *                                                    the target's leadership
- *   every replica of the source has its last entry   propose CommitMerge to the target
+ *   every replica of the source has its last entry,  propose CommitMerge to the target
+ *   and every replica of the target is initialized
  *   the merge timed out or placement cancelled it    propose ForbidMerge to the target
- *   this store has no replica of the target          transfer the source's leadership
+ *   this store has no replica of the target          transfer the source's leadership to the next store
  *
  * Only the target's log can abort a merge. If the target has no quorum, the source therefore waits until the
  * quorum returns or the target undergoes unsafe recovery (replica_recovery.ts). A cancellation is known only
  * to the leader that received it, so placement repeats it to the next leader.
  */
-interface MergeDriverOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
+interface MergeDriverOptions extends RecordSource, Pick<StoreParts, 'runtime'> {
+  readonly fatal: (error: unknown) => void;
   readonly replicas: Replicas;
   readonly multi: Pick<MultiRaft, 'retryBlocked'>;
 }
@@ -43,6 +49,10 @@ interface Watched {
   /** True while a proposal has no outcome yet. */
   proposing: boolean;
   transferredAtMs: number;
+  /** When placement is asked next. Infinity while it is being asked. */
+  queryAtMs: number;
+  /** Placement's latest records of the target and of the source's neighbours. */
+  records: readonly Shard[];
 }
 
 export class MergeDriver {
@@ -80,7 +90,16 @@ export class MergeDriver {
     const known = this.#watched.get(machine.shardId);
     if (known?.machine === machine && known.index === index) return known;
     const sinceMs = this.#options.runtime.nowMs();
-    const fresh = { machine, index, sinceMs, cancelledSinceMs: null, proposing: false, transferredAtMs: -Infinity };
+    const fresh = {
+      machine,
+      index,
+      sinceMs,
+      cancelledSinceMs: null,
+      proposing: false,
+      transferredAtMs: -Infinity,
+      queryAtMs: sinceMs + mergeTargetMissingMs,
+      records: [],
+    };
     this.#watched.set(machine.shardId, fresh);
     return fresh;
   }
@@ -88,35 +107,42 @@ export class MergeDriver {
   #drive(source: Watched, into: MergingInto, group: Group): void {
     if (source.proposing) return;
     const { machine } = source;
-    const { replicas, logger } = this.#options;
-    switch (replicas.merges.findOutcome(machine.shardId, into)) {
-      case 'aborted':
-        logger.info(
-          { shardId: machine.shardId, into: into.shardId },
-          'a merge was rolled back: its source shard is serving again',
-        );
-        markReached('merge-rolled-back');
-        this.#propose(source, group, { $case: 'rollbackMerge', value: { epoch: machine.shard.epoch } });
-        return;
-      case 'open':
-        this.#push(source, into, group);
-        return;
-      case 'unseen':
-      // Either this replica is about to be destroyed, or only another store knows the outcome of the merge.
-      case 'merged':
-      case 'forgotten':
-        if (this.#ageMs(source) > mergeTargetMissingMs)
-          this.#transferLeadership(source, group, chooseTransferTarget(group.status()));
+    const { replicas, logger, runtime, fatal } = this.#options;
+    const target = replicas.machine(into.shardId);
+    const local = [target, ...sides.map((side) => replicas.findNeighbour(machine.shard, side))];
+    const descriptors = [...local.flatMap((one) => one?.shard ?? []), ...source.records];
+    if (descriptors.some((evidence) => isMergeAborted(machine.shard, evidence))) {
+      const fields = { shardId: machine.shardId, into: into.shardId };
+      logger.info(fields, 'a merge was rolled back: its source shard is serving again');
+      markReached('merge-rolled-back');
+      this.#propose(source, group, { $case: 'rollbackMerge', value: { epoch: machine.shard.epoch } });
+      return;
     }
+    if (runtime.nowMs() >= source.queryAtMs) this.#queryPlacement(source, into).catch(fatal);
+    if (target?.phase === 'normal') this.#push(source, into, group, target);
+    // The merge may still be open, and only a store with a replica of the target can end it.
+    else if (this.#ageMs(source) > 2 * mergeTargetMissingMs)
+      this.#transferLeadership(source, group, findNextVoter(group));
   }
 
-  /** Advances a merge whose target is at the expected epoch or an older one. */
-  #push(source: Watched, into: MergingInto, group: Group): void {
+  /** The target's keys may have left this store, or their local replica may be stale. */
+  async #queryPlacement(source: Watched, { shardId, isTargetLeft }: MergingInto): Promise<void> {
+    source.queryAtMs = Infinity;
+    const { keyspaceId, startKey, endKey } = source.machine.shard;
+    const left = { shardId: 0, keyspaceId, startKey, isBefore: true };
+    const right = { shardId: 0, keyspaceId, startKey: endKey };
+    const queries = isTargetLeft === undefined ? [left, right, { ...right, shardId }] : [isTargetLeft ? left : right];
+    const found = await Promise.all(queries.map((query) => lookUpRecord(this.#options, query)));
+    source.records = found.flatMap(({ shard }) => shard ?? []);
+    source.queryAtMs = this.#options.runtime.nowMs() + mergeTargetMissingMs;
+  }
+
+  /** Advances a merge whose outcome is not known. */
+  #push(source: Watched, into: MergingInto, group: Group, target: ShardStateMachine): void {
     const { replicas } = this.#options;
     const { machine } = source;
-    const target = replicas.machine(into.shardId);
     const targetGroup = replicas.group(into.shardId);
-    if (target === undefined || targetGroup === undefined) return;
+    if (targetGroup === undefined || isPastEpoch(target.shard, into.epoch)) return;
     const { progress } = group.status();
     const hasLastEntry = ({ replicaId }: { replicaId: number }): boolean =>
       progress.some((p) => p.replicaId === replicaId && p.match >= into.index);
@@ -135,11 +161,12 @@ export class MergeDriver {
     if (!sameEpoch(target.shard.epoch, into.epoch)) return;
     const isCancelled = source.cancelledSinceMs !== null;
     const isReplicated = machine.shard.replicas.every(hasLastEntry);
-    if (!isCancelled && isReplicated && !replicas.merges.wouldHideOutcome(machine.shard, target.shard)) {
+    const isTargetInitialized = targetGroup.status().progress.every(({ match }) => match > 0);
+    if (!isCancelled && isReplicated && isTargetInitialized) {
       this.#propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
     } else if (isCancelled || this.#ageMs(source) > mergeRollbackAfterMs) {
       const obstacle = isReplicated
-        ? 'another merge of these shards is unfinished'
+        ? 'some replicas of its target are not known to have data'
         : 'some replicas did not receive its last entry in time';
       const reason = isCancelled ? 'placement cancelled it' : obstacle;
       this.#options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'aborting a merge');
@@ -181,4 +208,14 @@ export class MergeDriver {
   #ageMs(source: Watched): number {
     return this.#options.runtime.nowMs() - source.sinceMs;
   }
+}
+
+/** Returns the next current replica in a ring, so that the leadership visits each of them. */
+function findNextVoter(group: Group): number | null {
+  const { progress, commit } = group.status();
+  const ids = progress
+    .filter(({ replicaId, recentActive, match }) => replicaId !== group.replicaId && recentActive && match >= commit)
+    .map(({ replicaId }) => replicaId)
+    .sort((a, b) => a - b);
+  return ids.find((id) => id > group.replicaId) ?? ids[0] ?? null;
 }

@@ -2,6 +2,7 @@ import pLimit from 'p-limit';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import { emptyTombstoneId } from '../../src/model/shard_lifecycle.js';
 import { isOnlyCopy, replicaOn } from '../../src/model/shard_rules.js';
 import { describeSalvage } from '../../src/model/only_copy.js';
 import type { Engine } from '../../src/storage/engine.js';
@@ -26,7 +27,7 @@ import {
 import { Contradictions } from './contradictions.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
-import { LocalRanges } from './held_ranges.js';
+import { LocalRanges, type Side } from './held_ranges.js';
 import { type Tombstone, Tombstones } from './tombstones.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
@@ -183,16 +184,25 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     return this.#multi.group(shardId);
   }
 
-  /** Yields replicas that have had no leader for `forMs`, are quarantined, or know that they were removed. */
+  /** Whether a replica has had no leader for `forMs`, is quarantined, or knows that it was removed. */
+  isLeaderless(shardId: number, forMs: number): boolean {
+    const entry = this.#entries.present.get(shardId);
+    if (entry?.kind !== 'running') return entry?.kind === 'quarantined';
+    const { machine, leaderlessSinceMs } = entry;
+    if (machine.phase === 'leaving') return true;
+    if (machine.phase === 'removed' || leaderlessSinceMs === null) return false;
+    return this.#options.runtime.nowMs() - leaderlessSinceMs >= forMs;
+  }
+
   *leaderless(forMs: number): IterableIterator<ReplicaIds> {
-    const before = this.#options.runtime.nowMs() - forMs;
-    const isLost = (entry: ReplicaEntry): boolean => {
-      if (entry.kind !== 'running') return entry.kind === 'quarantined';
-      const { phase } = entry.machine;
-      return phase === 'leaving' || (phase !== 'removed' && (entry.leaderlessSinceMs ?? Infinity) <= before);
-    };
-    for (const [shardId, entry] of this.#entries.present)
-      if (isLost(entry)) yield { shardId, replicaId: entry.replicaId };
+    for (const [shardId, { replicaId }] of this.#entries.present)
+      if (this.isLeaderless(shardId, forMs)) yield { shardId, replicaId };
+  }
+
+  /** The running replica that shares this bound of a shard. */
+  findNeighbour(shard: Shard, side: Side): ShardStateMachine | undefined {
+    const range = this.ranges.adjoining(shard, side);
+    return range === undefined ? undefined : this.machine(range.shardId);
   }
 
   /** Returns the state machine of a local replica, even if it is quarantined. */
@@ -389,19 +399,33 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   /**
    * Destroys replicas, at a cost that is independent of their size. The tombstones are synced before the logs
    * are dropped, because a crash must not leave a record without a log. None of the replicas may be
-   * installing a snapshot.
+   * installing a snapshot. `tombstoneIds` can give a shard's tombstone another id than that of its replica.
    */
-  async end(machines: readonly ShardStateMachine[]): Promise<void> {
+  async end(machines: readonly ShardStateMachine[], tombstoneIds?: ReadonlyMap<number, number>): Promise<void> {
     for (const machine of machines) this.retire(machine);
     for (let at = 0; at < machines.length; at += tombstonesPerBatchMax) {
       const batch = this.engine.newBatch();
       const some = machines.slice(at, at + tombstonesPerBatchMax);
       // A replica that waits for its first snapshot has neither rows nor a range yet.
-      for (const { shard, replicaId } of some) dropReplica(batch, shard, replicaId);
+      for (const { shard, replicaId } of some) dropReplica(batch, shard, tombstoneIds?.get(shard.shardId) ?? replicaId);
       await this.engine.write(batch);
     }
     await this.engine.sync();
-    await Promise.all(machines.map((machine) => this.forget(machine)));
+    await Promise.all(machines.map((machine) => this.forget(machine, tombstoneIds?.get(machine.shardId))));
+  }
+
+  /**
+   * Destroys empty replicas that placement does not list. Placement may be behind, so one that has not voted
+   * can be created again (rule 5 of shard_lifecycle.ts). They must not have promised a lease to a leader.
+   */
+  discardEmpty(machines: readonly ShardStateMachine[]): Promise<void> {
+    const tombstoneIds = new Map<number, number>();
+    for (const { shardId, replicaId } of machines) {
+      tombstoneIds.set(shardId, emptyTombstoneId(replicaId, this.group(shardId)?.mayHaveVoted() ?? true));
+      // The peer must not vote while its tombstone is written.
+      this.#multi.stopGroup(shardId).catch(this.fail);
+    }
+    return this.end(machines, tombstoneIds);
   }
 
   /** Stops the replica from applying entries and serving requests. */
@@ -412,10 +436,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** Drops the log of a replica whose tombstone is durable. */
-  async forget({ shardId, replicaId, shard }: ShardStateMachine): Promise<void> {
+  async forget({ shardId, replicaId, shard }: ShardStateMachine, tombstoneId: number = replicaId): Promise<void> {
     await this.#multi.removeGroup(shardId);
     this.#entries.present.delete(shardId);
-    this.tombstones.add(shardId, replicaId, shard.keyspaceId);
+    this.tombstones.add(shardId, tombstoneId, shard.keyspaceId);
     this.#claims.delete(shardId);
     this.#options.changed(shardId);
     this.contradictions.delete(replicaId).catch(this.fail);
@@ -518,10 +542,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const batch = this.engine.newBatch();
     for (const { machine, fromHost } of arrivals) {
       const { shardId, replicaId, shard } = machine;
-      this.#options.logger.info(
-        { shardId, replicaId, fromHost },
-        'creating a replica at the request of another store',
-      );
+      this.#options.logger.info({ shardId, replicaId, fromHost }, 'creating a replica at the request of another store');
       batch.put(replicaKey(shardId), encodeReplicaRecord({ replicaId, state: ReplicaState.UNINITIALIZED, shard }));
     }
     await this.engine.write(batch);
@@ -537,14 +558,12 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     const phase = this.machine(groupId)?.phase;
     // A removed replica still receives messages until its tombstone is durable.
-    if (phase === undefined || phase === 'removed' || this.merges.awaitsTarget(groupId)) return false;
+    if (phase === undefined || phase === 'removed') return false;
     const shard = Shard.decode(head.descriptor);
-    const others = this.ranges
-      .overlapping(shard.keyspaceId, shard.startKey, shard.endKey, Infinity)
-      .filter((range) => range.shardId !== groupId && !this.merges.isAbsorbedBySnapshot(shard, range.shardId));
+    const others = this.merges.findSnapshotBlockers(shard, phase !== 'uninitialized');
     if (others.length === 0 && this.#claim(groupId, shard)) return true;
     const { logger } = this.#options;
-    const overlaps = others.slice(0, staleQueriesMax).map((range) => range.shardId);
+    const overlaps = others.slice(0, staleQueriesMax);
     for (const shardId of overlaps) this.#options.onBlocksSnapshot(shardId, this.held(shardId)?.replicaId ?? 0);
     markReached('snapshot-overlaps-replica');
     logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');

@@ -1,13 +1,15 @@
 import { BoundedMap } from '../../src/base/bounded_map.js';
-import { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { mayAbsorb } from '../../src/model/shard_lifecycle.js';
 import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import type { StoreParts } from '../store_parts.js';
+import { type Side, sides } from './held_ranges.js';
 import type { Replicas } from './replicas.js';
+import { lookUpRecord, type RecordSource } from './shard_records.js';
 
-interface StaleReplicasOptions extends Pick<StoreParts, 'clusterId' | 'members' | 'connector' | 'logger'> {
+interface StaleReplicasOptions extends RecordSource {
   readonly replicas: Replicas;
   readonly fatal: (error: unknown) => void;
 }
@@ -20,8 +22,8 @@ interface StaleReplicasOptions extends Pick<StoreParts, 'clusterId' | 'members' 
  * blocks a snapshot. It destroys the replica in three cases:
  *
  * - the replica is not a member at a later epoch than its own;
- * - its shard was merged into another one. If a local replica of that one is behind, it absorbs the merged
- *   replica instead, from its log or with a snapshot (merges.ts);
+ * - its shard was merged into another one, and no local neighbour is behind. Such a neighbour may still
+ *   absorb the replica, from its log or with a snapshot (rule 3 of shard_lifecycle.ts);
  * - its keyspace was dropped.
  *
  * If placement does not respond or does not know the shard, the replica is kept. A replica without its first
@@ -46,6 +48,8 @@ export class StaleReplicas {
   readonly #due = new Map<number, number>();
   /** The ids of the shards of each dropped keyspace. */
   readonly #dropped = new BoundedMap<number, ReadonlySet<number>>(droppedKeyspacesMax);
+  /** Replicas whose shards are known to be merged away. It only saves queries. */
+  readonly #knownMerged = new WeakSet<ShardStateMachine>();
   #destroying: Promise<void> = Promise.resolve();
 
   constructor(options: StaleReplicasOptions) {
@@ -102,12 +106,14 @@ export class StaleReplicas {
     const empty = [...new Set(verdicts.removed.flatMap((one) => this.#findEmpty(one) ?? []))];
     if (empty.length === 0) return;
     logger.info({ replicas: empty.length }, 'destroying empty replicas that are no longer members');
-    await replicas.end(empty);
+    await replicas.discardEmpty(empty);
   }
 
   #findEmpty({ shardId, replicaId }: Pick<HeldReplica, 'shardId' | 'replicaId'>): ShardStateMachine | undefined {
-    const machine = this.#options.replicas.findLocalMachine(shardId, replicaId);
-    return machine?.phase === 'uninitialized' ? machine : undefined;
+    const { replicas } = this.#options;
+    const machine = replicas.findLocalMachine(shardId, replicaId);
+    // A leader may have appeared since the query.
+    return machine?.phase === 'uninitialized' && replicas.isLeaderless(shardId, staleReplicaMs) ? machine : undefined;
   }
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
@@ -117,34 +123,46 @@ export class StaleReplicas {
 
   /** Returns true if the replica has just been found to be stale. */
   async #check(shardId: number, replicaId: number): Promise<boolean> {
-    const { clusterId, replicas, members, connector, logger } = this.#options;
-    let shard;
-    let wasDropped;
-    try {
-      const { keyspaceId, startKey } = replicas.findLocalMachine(shardId, replicaId)?.shard ?? Shard.create();
-      const request = { clusterId, shardId, keyspaceId, startKey };
-      const { route, error } = await members.findShard(connector, request);
-      shard = route?.shard;
-      wasDropped = error?.detail?.$case === 'keyspaceNotFound';
-    } catch (error) {
-      logger.debug({ shardId, err: error }, 'cannot query placement about a leaderless shard');
-      return false;
-    }
+    const { replicas } = this.#options;
     const machine = replicas.findLocalMachine(shardId, replicaId);
     if (machine === undefined) return false;
+    const own = machine.shard;
+    const { shard, wasDropped } = await lookUpRecord(this.#options, own);
     if (wasDropped) return replicas.destroy(shardId, replicaId);
     if (shard === undefined || !isObsolete(machine.shard, replicaId, shard)) return false;
-    if (shard.shardId !== shardId && this.#mayBeAbsorbed(shardId, shard))
-      return replicas.merges.noteMergedAway(machine);
-    return replicas.destroy(shardId, replicaId);
+    if (own.replicas.length === 0) {
+      const empty = this.#findEmpty(machine);
+      if (empty !== undefined) await replicas.discardEmpty([empty]);
+      return empty !== undefined;
+    }
+    if (shard.shardId !== shardId) {
+      this.#knownMerged.add(machine);
+      for (const side of sides) if (await this.#hasLaggingNeighbour(machine, side)) return false;
+    }
+    // A recovery may have restarted the replica during the queries.
+    return replicas.findLocalMachine(shardId, replicaId) === machine && replicas.destroy(shardId, replicaId);
   }
 
-  /** Whether a local replica may still apply the merge of a shard whose keys `holder` has now. */
-  #mayBeAbsorbed(shardId: number, holder: Shard): boolean {
+  /** Whether the nearest adjoining replica that is not merged away itself may have merges left to apply. */
+  async #hasLaggingNeighbour(merged: ShardStateMachine, side: Side): Promise<boolean> {
     const { replicas } = this.#options;
-    const localMachine = replicas.machine(holder.shardId);
-    const isBehind = localMachine !== undefined && getEpoch(localMachine.shard).version < getEpoch(holder).version;
-    return isBehind || replicas.merges.awaitsTarget(shardId);
+    for (;;) {
+      // Neighbours can absorb each other during a query, so each search starts at the merged replica.
+      let neighbour = replicas.findNeighbour(merged.shard, side);
+      while (neighbour !== undefined && this.#knownMerged.has(neighbour))
+        neighbour = replicas.findNeighbour(neighbour.shard, side);
+      if (neighbour === undefined) return false;
+      const { shard: own, replicaId } = neighbour;
+      const atKey = await lookUpRecord(this.#options, { ...own, shardId: 0 });
+      if (!mayAbsorb(own, atKey.shard)) return false;
+      const { shard } = await lookUpRecord(this.#options, own);
+      if (shard === undefined || !isObsolete(own, replicaId, shard)) return true;
+      // The neighbour was removed from its group, which therefore needs nothing from this store.
+      if (shard.shardId === own.shardId) {
+        return !(await replicas.destroy(own.shardId, replicaId));
+      }
+      this.#knownMerged.add(neighbour);
+    }
   }
 
   /** Runs after the previous call has finished, so that no replica is destroyed twice. */

@@ -1,3 +1,5 @@
+import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import { getMarks, isPastEpoch, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -34,17 +36,18 @@ import { mergedShardsMax } from '../limits.js';
  *      membership cannot change after P, so this remains true.
  *    - A replica of the source may have P without knowing that it is committed. CommitMerge notifies it
  *      (learnCommit). Until it has applied P, the target applies nothing else (readiness 'later').
- *    - A store whose replica of the source was destroyed or lost its log cannot apply CommitMerge. Its
- *      replica of the target is quarantined, and placement replaces it (readiness 'never').
+ *    - A store keeps its replica of the source while a neighbour may still absorb it (stale_replicas.ts).
+ *      CommitMerge waits until every replica of the target is initialized, so that each store has one.
+ *    - A store whose replica of the source lost its log cannot apply CommitMerge. Its replica of the target
+ *      is quarantined, and placement replaces it (readiness 'never').
  * 3. On each store, one engine batch contains the target's new descriptor, its applied position, the merged
  *    sessions and the source's tombstone. The source's log is dropped only after that batch is synced. A
  *    crash thus leaves either the merged shard, or both original shards, which are merged again from the log.
- * 4. RollbackMerge is proposed only by a store that has seen a state of the target after E that does not list
- *    the source as merged (MergeState.merged, which splits and merges inherit). An absorbed source therefore
- *    never serves again.
- * 5. A snapshot of the target taken after the merge lists the source as merged. A store that installs it
- *    drops its replica of the source in the first batch of the installation. If the list has forgotten the
- *    source, the snapshot waits until placement confirms that the source is gone (stale_replicas.ts).
+ * 4. RollbackMerge is proposed only by a store that has seen a descriptor from after E in which the boundary
+ *    between the two shards has survived (isMergeAborted). An absorbed source therefore never serves again.
+ *    While the source waits, no other merge can remove that boundary, so the proof never disappears.
+ * 5. A snapshot of the target taken after the merge overlaps the source at a higher version. A store that
+ *    installs it drops its replica of the source in the first batch of the installation.
  *
  * A merge is aborted in one of two ways:
  *
@@ -56,7 +59,8 @@ import { mergedShardsMax } from '../limits.js';
  *   source's epoch.
  *
  * Placement only starts a merge. The store that leads the source then drives it (merge_driver.ts), so a
- * prepared merge finishes without placement. Placement's CancelMerge tells that store to abort it.
+ * prepared merge needs placement only if the target's keys leave that store. Placement's CancelMerge tells
+ * the store to abort it.
  */
 export type MergeRejection = 'epoch' | 'notAligned' | 'notNeighbours' | 'merging';
 
@@ -66,13 +70,15 @@ export function prepareMerge(
   { epoch, target }: PrepareMergeCommand,
   index: number,
   term: number,
+  clusterVersion: number,
 ): Shard | MergeRejection {
   if (!sameEpoch(shard.epoch, epoch)) return 'epoch';
   if (target === undefined) return 'notNeighbours';
   const rejection = findMergeRejection(shard, target);
   if (rejection !== null) return rejection;
   const into: MergingInto = { shardId: target.shardId, epoch: { ...getEpoch(target) }, index, term };
-  return { ...nextVersion(shard), merge: { into, merged: [...mergedShards(shard)] } };
+  if (clusterVersion >= lifecycleVersion) into.isTargetLeft = isLeftNeighbour(target, shard);
+  return { ...nextVersion(shard), merge: { ...shard.merge, into, merged: [...mergedShards(shard)] } };
 }
 
 const rejections: Readonly<Record<MergePrecondition, MergeRejection>> = {
@@ -88,25 +94,43 @@ export function findMergeRejection(source: Shard, target: Shard): MergeRejection
   return unmet === null ? null : rejections[unmet];
 }
 
+interface PreparedMerge {
+  readonly source: Shard;
+  readonly into: MergingInto;
+}
+
+/** Returns the source of a CommitMerge if the target can absorb it now. */
+export function checkCommit(target: Shard, { source }: CommitMergeCommand): PreparedMerge | MergeRejection {
+  const into = source?.merge?.into;
+  if (source === undefined || into?.shardId !== target.shardId || !sameEpoch(into.epoch, target.epoch)) return 'epoch';
+  return findMergeRejection({ ...source, merge: undefined }, target) ?? { source, into };
+}
+
 /** Returns the descriptor of a target after it absorbs a prepared source. */
 export function commitMerge(
   target: Shard,
-  { source }: CommitMergeCommand,
-): { readonly shard: Shard; readonly source: Shard; readonly into: MergingInto } | MergeRejection {
-  const into = source?.merge?.into;
-  if (source === undefined || into?.shardId !== target.shardId || !sameEpoch(into.epoch, target.epoch)) return 'epoch';
-  const rejection = findMergeRejection({ ...source, merge: undefined }, target);
-  if (rejection !== null) return rejection;
-  const { confVer, version: own } = getEpoch(target);
-  const version = Math.max(own, getEpoch(source).version) + 1;
-  const below = isLeftNeighbour(source, target);
+  command: CommitMergeCommand,
+  clusterVersion: number,
+): (PreparedMerge & { readonly shard: Shard }) | MergeRejection {
+  const prepared = checkCommit(target, command);
+  if (typeof prepared === 'string') return prepared;
+  const { source, into } = prepared;
+  const version = mergeVersion(source, into);
+  const [left, right] = isLeftNeighbour(source, target) ? [source, target] : [target, source];
   const merged = [...mergedShards(source), ...mergedShards(target), { shardId: source.shardId, version }];
+  // The descriptors can show that the version is active before this entry's leader has learned of it.
+  const hasMarks =
+    clusterVersion >= lifecycleVersion || (into.isTargetLeft ?? left.merge?.marks ?? right.merge?.marks) !== undefined;
   const shard: Shard = {
     ...target,
-    startKey: Buffer.from(below ? source.startKey : target.startKey),
-    endKey: Buffer.from(below ? target.endKey : source.endKey),
-    epoch: { confVer, version },
-    merge: { into: undefined, merged: merged.sort((a, b) => a.version - b.version).slice(-mergedShardsMax) },
+    startKey: Buffer.from(left.startKey),
+    endKey: Buffer.from(right.endKey),
+    epoch: { confVer: getEpoch(target).confVer, version },
+    merge: {
+      into: undefined,
+      merged: merged.sort((a, b) => a.version - b.version).slice(-mergedShardsMax),
+      ...(hasMarks && { marks: markMerge(left, right, version) }),
+    },
   };
   return { shard, source, into };
 }
@@ -122,13 +146,13 @@ export function findBoundary(source: Shard, target: Shard): MergeBoundary {
  * do so before it has applied a merge that is earlier in the log.
  */
 export function isRoutedBeforeMerge(shard: Shard, shardVersion: number | undefined): boolean {
-  return shardVersion !== undefined && shardVersion < (shard.merge?.merged.at(-1)?.version ?? 0);
+  return shardVersion !== undefined && shardVersion < getMarks(shard).mergedAt;
 }
 
 /** Returns the source to service if it is waiting for a merge at this epoch. */
 export function rollbackMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRejection {
   if (shard.merge?.into === undefined || !sameEpoch(shard.epoch, epoch)) return 'epoch';
-  return { ...nextVersion(shard), merge: { into: undefined, merged: [...mergedShards(shard)] } };
+  return { ...nextVersion(shard), merge: { ...shard.merge, into: undefined, merged: [...mergedShards(shard)] } };
 }
 
 /** Aborts any merge that was prepared for this epoch of the shard, unless the epoch has already changed. */
@@ -136,38 +160,27 @@ export function forbidMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeR
   return sameEpoch(shard.epoch, epoch) ? nextVersion(shard) : 'epoch';
 }
 
-/** Determines the outcome of a prepared merge from a descriptor of its target. */
-export function findMergeOutcome(
-  sourceId: number,
-  into: MergingInto,
-  target: Shard,
-): 'open' | 'merged' | 'aborted' | 'forgotten' {
-  const merged = mergedShards(target);
-  if (merged.some(({ shardId }) => shardId === sourceId)) return 'merged';
-  const { confVer, version } = getEpoch(target);
-  const expectedEpoch = getEpoch({ ...target, epoch: into.epoch });
-  const isBehind = version < expectedEpoch.version || confVer < expectedEpoch.confVer;
-  // A shard that has absorbed the target counts its own membership changes.
-  if (target.shardId === into.shardId && (isBehind || sameEpoch(target.epoch, into.epoch))) return 'open';
-  const [oldest] = merged;
-  const mayHaveForgotten =
-    merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;
-  return mayHaveForgotten ? 'forgotten' : 'aborted';
+/** Whether a descriptor of any shard, and of any age, proves that a prepared merge can never commit. */
+export function isMergeAborted(source: Shard, evidence: Shard): boolean {
+  return provesAbort(evidence, source) || listProvesAbort(evidence, source);
 }
 
-/** Describes a target just after a merge, with all of its own merges and none that the source passes on. */
-export function withOwnMerges(target: Shard, sourceId: number): Shard {
-  const next = nextVersion(target);
-  const merged = [...mergedShards(target), { shardId: sourceId, version: getEpoch(next).version }];
-  return { ...next, merge: { into: undefined, merged } };
+/**
+ * A merge that was prepared below lifecycleVersion lacks the side of its target, and the merges beside it
+ * leave no marks. The target's list of merges then gives the proof, as long as it reaches back far enough.
+ */
+function listProvesAbort(evidence: Shard, source: Shard): boolean {
+  const into = source.merge?.into;
+  if (into === undefined || (into.isTargetLeft !== undefined && evidence.merge?.marks !== undefined)) return false;
+  const merged = mergedShards(evidence);
+  const lists = (id: number): boolean => merged.some(({ shardId }) => shardId === id);
+  const isComplete = merged.length < mergedShardsMax || (merged[0]?.version ?? 0) < mergeVersion(source, into);
+  const isOfTarget = evidence.shardId === into.shardId || lists(into.shardId);
+  return isOfTarget && isPastEpoch(evidence, into.epoch) && isComplete && !lists(source.shardId);
 }
 
-export function mergedShards(shard: Shard): readonly MergedShard[] {
+function mergedShards(shard: Shard): readonly MergedShard[] {
   return shard.merge?.merged ?? [];
-}
-
-export function hasMerged(shard: Shard, sourceId: number): boolean {
-  return mergedShards(shard).some(({ shardId }) => shardId === sourceId);
 }
 
 /** Returns the descriptor with the next version. Versions never decrease (INV-42). */

@@ -39,12 +39,10 @@ export interface MergeHost<Machine> {
   /** Whether the local replica of the source has applied enough of its log for the merge. */
   readiness(source: Shard, into: MergingInto): Readiness;
   /** Retires the replica of a source that is ready, and transfers its keys to the caller. */
-  takeSource(source: Shard, into: MergingInto, target: Shard): Machine;
+  takeSource(source: Shard, into: MergingInto): Machine;
   /** Called when the batch with the merged shard and the source's tombstone is in the engine. */
   done(targetShardId: number, source: Machine): void;
-  /**
-   * Retires and returns the local replicas that were merged into `shard`, whose snapshot contains their rows.
-   */
+  /** Retires and returns the local replicas that an accepted snapshot of `shard` overlaps. */
   takeMerged(shard: Shard): readonly Machine[];
   /** The snapshot is installed, and with it the tombstones of these replicas. */
   installed(taken: readonly Machine[]): void;

@@ -33,6 +33,7 @@ import { applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './row_changes.js';
 import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
 import {
+  checkCommit,
   commitMerge,
   findBoundary,
   forbidMerge,
@@ -231,7 +232,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     for (const { kind, bytes } of commands) {
       const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
       if (command?.$case !== 'commitMerge') continue;
-      const merge = commitMerge(this.#current, command.value);
+      const merge = checkCommit(this.#current, command.value);
       return typeof merge === 'string' ? 'ownPass' : this.#host.merges.readiness(merge.source, merge.into);
     }
     // Whether a repair has an effect can depend on the entries before it, so it never shares their batch.
@@ -404,7 +405,9 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'checksum':
         return this.#applyChecksum(command.value, ctx);
       case 'prepareMerge':
-        return this.#changeTo(prepareMerge(this.#current, command.value, this.#appliedIndex, this.#appliedTerm));
+        return this.#changeTo(
+          prepareMerge(this.#current, command.value, this.#appliedIndex, this.#appliedTerm, ctx.stamp.clusterVersion),
+        );
       case 'commitMerge':
         return this.#applyCommitMerge(command.value, ctx);
       case 'forbidMerge':
@@ -483,10 +486,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
 
   /** Absorbs a neighbour (merge_rules.ts, INV-46). Sessions are rewritten, but data rows do not move. */
   #applyCommitMerge(command: CommitMergeCommand, ctx: ApplyContext): WriteOutcome {
-    const merge = commitMerge(this.#current, command);
+    const merge = commitMerge(this.#current, command, ctx.stamp.clusterVersion);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     assert(!this.isMerging, 'INV-46: a shard that waits for its own merge absorbs no other');
-    const source = this.#host.merges.takeSource(merge.source, merge.into, this.#current);
+    const source = this.#host.merges.takeSource(merge.source, merge.into);
     const boundary =
       ctx.stamp.clusterVersion >= mergedSessionsVersion ? findBoundary(merge.source, this.#current) : null;
     this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex, boundary));

@@ -1,4 +1,5 @@
 import { inRange, partitioningHash, tokenBytes } from '../../src/model/encoded_key.js';
+import { markSplit } from '../../src/model/shard_lifecycle.js';
 import { isJointShard } from '../../src/model/shard_rules.js';
 import type { SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -36,8 +37,15 @@ export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOu
   }
   return {
     kind: 'split',
-    left: { ...shard, endKey: splitKey, epoch },
-    right: { ...shard, shardId: named.shardId, startKey: splitKey, epoch, replicas },
+    left: { ...shard, endKey: splitKey, epoch, merge: markSplit(shard, 'endMark') },
+    right: {
+      ...shard,
+      shardId: named.shardId,
+      startKey: splitKey,
+      epoch,
+      replicas,
+      merge: markSplit(shard, 'startMark'),
+    },
   };
 }
 

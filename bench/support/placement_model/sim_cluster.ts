@@ -24,6 +24,7 @@ import { IdPool } from '../../../placement/operators/id_pool.js';
 import type { Operator } from '../../../placement/operators/operator.js';
 import { Planner } from '../../../placement/planning/planner.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
+import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
 import { failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
@@ -107,6 +108,10 @@ export class SimCluster {
 
   /** `options.timed` wraps each tick and round of the planner, so that a benchmark can time them. */
   constructor(options: SimOptions = {}) {
+    this.state.restoreMeta({
+      ...this.state.metaRecord,
+      clusterVersion: { active: lifecycleVersion, required: lifecycleVersion },
+    });
     this.#timed = options.timed ?? ((_what, run) => run());
     this.#random = new Prng(options.seed ?? 1);
     this.traffic = new SimTraffic(this, this.#random);

@@ -2,6 +2,7 @@ import type { ClusterView } from '../../view/cluster_view.js';
 import { voterHolders } from '../choose_target.js';
 import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_reason.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { isMerge } from '../../operators/operator.js';
 import { alignment, mergeSteps } from '../../operators/plans.js';
 import { computeRuleFit, findRegression } from '../rules/fit.js';
@@ -30,6 +31,9 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   if (reason === null || !hasSpareShards(context, shard)) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('merges')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
+  // A merge that leaves no marks could erase the proof that a neighbour needs for its rollback.
+  if (view.state.clusterVersion.active < lifecycleVersion)
+    return { kind: 'deferred', desired, blocker: { kind: 'upgrading' } };
   if (view.ageMs < sizes.restMs) {
     const untilMs = view.nowMs - view.ageMs + sizes.restMs;
     return { kind: 'deferred', desired, blocker: { kind: 'resting', untilMs } };

@@ -2,6 +2,7 @@ import pLimit from 'p-limit';
 import { RepairPreparation } from '../../../store/clock/repair_preparation.js';
 import type { TimeSource } from '../../../store/clock/leader_clock.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
+import { LocalRanges } from '../../../store/replicas/held_ranges.js';
 import { type LocalReplicaState, Merges } from '../../../store/replicas/merges.js';
 import { initialPosition } from '../../../store/shard/replica_records.js';
 import type { RepairHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
@@ -23,6 +24,8 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
   readonly engine: Engine;
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(1);
+  /** It stays empty, because only snapshots need it. */
+  readonly ranges = new LocalRanges();
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -82,10 +85,6 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
 
   machine(shardId: number): ShardStateMachine | undefined {
     return this.#machines.get(shardId);
-  }
-
-  machines(): IterableIterator<ShardStateMachine> {
-    return this.#machines.values();
   }
 
   held(shardId: number): LocalReplicaState | undefined {

@@ -14,6 +14,7 @@ import { PlanningContext } from '../../../placement/planning/planning_context.js
 import type { PlacementRules } from '../../../placement/planning/rules/placement_rules.js';
 import { slowAfterMs, slowDiskSyncMs, slowSamplesMin } from '../../../placement/limits.js';
 import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
+import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import type { ShardRecord, StoredStoreState } from '../../../placement/state/state_records.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
@@ -90,6 +91,7 @@ export interface FixedView {
 /** Builds a static cluster from a specification. Replica ids are 100 × shard id + store id. */
 export function fixedView(spec: ViewSpec): FixedView {
   const state = new ClusterState();
+  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: lifecycleVersion, required: lifecycleVersion } });
   const view = new ClusterView({ state: () => state, leaders: new LeaderTable(), times, sinceMs: 0 });
   spec.stores.forEach((store, i) => restoreStore(state, i + 1, store));
   const heard = spec.stores.map((store, i) => ({

@@ -35,7 +35,6 @@ const lastingTables: readonly string[] = [
   'SlowRequests.#logs',
   'LoadedEntries.#byGroup',
   'StaleReplicas.#dropped',
-  'Merges.#evidence',
   // It has the ids of keyspaces, which can equal those of shards if both counters start near 2^31.
   'KeyColumns.all',
 ];

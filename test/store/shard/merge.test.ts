@@ -6,8 +6,9 @@ import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { ReplicaRole, Shard as ShardMessage } from '../../../src/gen/skerry/v1/meta.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import type { Mutation } from '../../../src/net/wire/kv_codec.js';
+import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { mergedShardsMax } from '../../../store/limits.js';
-import { commitMerge, findMergeOutcome, prepareMerge } from '../../../store/shard/merge_rules.js';
+import { commitMerge, isMergeAborted, prepareMerge } from '../../../store/shard/merge_rules.js';
 import { assertMatch } from '../../support/assertions.js';
 import { MachineDriver, recordOf, stateOf, delRange, set, testShard, write } from '../support/machine_driver.js';
 import { sessionsIn } from '../support/session_writes.js';
@@ -20,8 +21,8 @@ const right = testShard({
   replicas: [1, 2, 3].map((storeId) => ({ replicaId: 20 + storeId, storeId, role: ReplicaRole.VOTER })),
 });
 
-function prepared(source: Shard, target: Shard): Shard {
-  const verdict = prepareMerge(source, { epoch: source.epoch, target }, 7, 6);
+function prepared(source: Shard, target: Shard, clusterVersion = lifecycleVersion): Shard {
+  const verdict = prepareMerge(source, { epoch: source.epoch, target }, 7, 6, clusterVersion);
   if (typeof verdict === 'string') throw new Error(verdict);
   return verdict;
 }
@@ -35,7 +36,11 @@ t.test('two neighbours become one shard with the union of their ranges and a ver
     [left, right],
     [right, left],
   ] as const) {
-    const verdict = commitMerge(target, { source: prepared({ ...source, epoch: { confVer: 1, version: 8 } }, target) });
+    const verdict = commitMerge(
+      target,
+      { source: prepared({ ...source, epoch: { confVer: 1, version: 8 } }, target) },
+      lifecycleVersion,
+    );
     assertMatch(t, verdict, { shard: { shardId: target.shardId, epoch: { confVer: 1, version: 10 } } });
     const shard = typeof verdict === 'string' ? null : verdict.shard;
     t.strictSame([shard?.startKey.length, shard?.endKey.length], [0, 0]);
@@ -54,32 +59,34 @@ t.test('incompatible shards are not merged, and each rejection has its reason', 
     [{}, { merge: prepared(right, left).merge }, 'merging'],
   ];
   for (const [ours, theirs, reason] of cases) {
-    const verdict = prepareMerge({ ...left, ...ours }, { epoch: left.epoch, target: { ...right, ...theirs } }, 7, 6);
+    const verdict = prepareMerge(
+      { ...left, ...ours },
+      { epoch: left.epoch, target: { ...right, ...theirs } },
+      7,
+      6,
+      lifecycleVersion,
+    );
     t.equal(verdict, reason);
   }
   const later = { ...right, epoch: { confVer: 1, version: 2 } };
-  t.equal(commitMerge(later, { source: prepared(left, right) }), 'epoch');
+  t.equal(commitMerge(later, { source: prepared(left, right) }, lifecycleVersion), 'epoch');
 });
 
-t.test('the target’s descriptor shows whether a merge is open, committed, aborted or forgotten', async (t) => {
-  const into = must(prepared(left, right).merge?.into, 'a target');
+t.test('the target’s list of merges proves the abort of a merge from before the marks', async (t) => {
+  const source = prepared(left, right, lifecycleVersion - 1);
   const state = (version: number, confVer: number, merged: number[]): Shard => ({
     ...right,
     epoch: { confVer, version },
-    merge: { into: undefined, merged: merged.map((shardId) => ({ shardId, version: shardId })) },
+    merge: { into: undefined, merged: merged.map((shardId) => ({ shardId, version: shardId + 2 })) },
   });
-  t.equal(findMergeOutcome(1, into, state(1, 1, [])), 'open');
-  t.equal(findMergeOutcome(1, into, state(2, 1, [])), 'aborted', 'a split came first');
-  t.equal(findMergeOutcome(1, into, state(1, 2, [])), 'aborted', 'a membership change came first');
-  t.equal(findMergeOutcome(1, into, state(9, 1, [1])), 'merged', 'later changes of the target do not matter');
+  t.equal(isMergeAborted(source, state(1, 1, [])), false);
+  t.equal(isMergeAborted(source, state(2, 1, [])), true, 'a split came first');
+  t.equal(isMergeAborted(source, state(1, 2, [])), true, 'a membership change came first');
+  t.equal(isMergeAborted(source, state(9, 1, [1])), false, 'later changes of the target do not matter');
   const absorber = { ...state(9, 0, [2]), shardId: 3 };
-  t.equal(findMergeOutcome(1, into, absorber), 'aborted', 'a shard with a lower confVer absorbed the target');
+  t.equal(isMergeAborted(source, absorber), true, 'a shard with a lower confVer absorbed the target');
   const many = Array.from({ length: mergedShardsMax }, (_, at) => 100 + at);
-  t.equal(
-    findMergeOutcome(1, into, state(200, 1, many)),
-    'forgotten',
-    'the outcome is unknown once the merge is forgotten',
-  );
+  t.equal(isMergeAborted(source, state(200, 1, many)), false, 'the outcome is unknown once the merge is forgotten');
 });
 
 t.test('a prepared source rejects writes and splits until it is rolled back', async (t) => {
@@ -206,17 +213,17 @@ async function waiting(): Promise<{ source: MachineDriver; target: MachineDriver
 
 t.test('if ForbidMerge comes first, the target never absorbs the source, which serves again', async (t) => {
   const { source, target, commit, forbid } = await waiting();
-  const into = must(source.machine.shard.merge?.into, 'a target');
-  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'open', 'a snapshot of before leaves it open');
+  const waiter = source.machine.shard;
+  t.equal(isMergeAborted(waiter, snapshotOf(target)), false, 'a snapshot of before leaves it open');
   // Apply both in one batch, as a lagging replica does.
   const [first, second] = await target.batch([[forbid], [commit]]);
   assertMatch(t, [first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
   t.equal(target.machine.readiness([commit]), 'ownPass', 'a replica without the source need not wait for it');
   t.strictSame(target.host.merges.ended, [], 'the source was not absorbed');
-  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'aborted');
+  t.equal(isMergeAborted(waiter, snapshotOf(target)), true);
   const restarted = await target.restarted();
   assertMatch(t, await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'not after a restart either');
-  t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'aborted');
+  t.equal(isMergeAborted(waiter, snapshotOf(restarted)), true);
   const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
   assertMatch(t, await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
   assertMatch(t, await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);
@@ -225,13 +232,13 @@ t.test('if ForbidMerge comes first, the target never absorbs the source, which s
 
 t.test('if CommitMerge comes first, the merge can no longer be aborted', async (t) => {
   const { source, target, commit, forbid } = await waiting();
-  const into = must(source.machine.shard.merge?.into, 'a target');
+  const waiter = source.machine.shard;
   const [first, second] = await target.batch([[commit], [forbid]]);
   assertMatch(t, [first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
-  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'merged');
+  t.equal(isMergeAborted(waiter, snapshotOf(target)), false);
   const restarted = await target.restarted();
   assertMatch(t, await restarted.entry(forbid), [{ kind: 'refused' }]);
-  t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'merged');
+  t.equal(isMergeAborted(waiter, snapshotOf(restarted)), false);
   t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.TOMBSTONE);
 });
 

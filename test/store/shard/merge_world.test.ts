@@ -4,6 +4,7 @@ import { replicaKey } from '../../../src/storage/keys.js';
 import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { mergedShardsMax, mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
+import { isMergeAborted } from '../../../store/shard/merge_rules.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { assertMatch } from '../../support/assertions.js';
@@ -292,7 +293,8 @@ t.test('a merge does not make its target forget the outcome for another waiting 
   for (const shardId of [3, 2]) merge(shardId);
   await world.clock.advance(3 * mergeRollbackAfterMs);
   t.equal(world.store(1).store.replicas.merges.sources().length, 0, 'no source still waits');
-  merge(3);
+  // Whichever source lost the race can be merged afterwards.
+  merge(descriptor(world, 1, 3) === undefined ? 2 : 3);
   await world.clock.advance(1_000);
   t.strictSame([descriptor(world, 1, 1)?.startKey.length, isMerged(world, 1)], [0, true]);
   await world.close();
@@ -316,16 +318,20 @@ for (const { sourceId, targetId } of [
   });
 }
 
-t.test('the merges that a store remembers abort neither a committed merge nor a later one', async (t) => {
+t.test('a committed merge is not taken for aborted after the list has forgotten it', async (t) => {
   const { world, merge } = await besideFullList();
-  const into = { shardId: 1, epoch: descriptor(world, 1, 1)?.epoch, index: 0, term: 0 };
+  const source = must(world.store(1).store.replicas.machine(2), 'a replica');
   for (const shardId of [2, 3]) {
     merge(shardId);
     await world.clock.until(() => descriptor(world, 1, shardId) === undefined, 'the shard is merged');
   }
-  const { merges } = world.store(1).store.replicas;
-  t.equal(merges.findOutcome(2, into), 'forgotten');
-  t.equal(merges.findOutcome(4, into), 'aborted');
-  t.equal(merges.findOutcome(4, { ...into, epoch: descriptor(world, 1, 1)?.epoch }), 'open');
+  const into = { shardId: 4, replicaIds: [41] };
+  const value = { shardId: 1, epoch: descriptor(world, 1, 1)?.epoch, splitKey: Buffer.from('m'), into };
+  world.placement.command(1, { $case: 'splitShard', value });
+  await world.leaderOf(4);
+  const target = must(descriptor(world, 1, 1), 'the target');
+  t.strictSame([source.isMerging, target.endKey], [true, source.shard.startKey], 'the boundary exists again');
+  t.notOk(target.merge?.merged.some(({ shardId }) => shardId === 2));
+  t.equal(isMergeAborted(source.shard, target), false);
   await world.close();
 });

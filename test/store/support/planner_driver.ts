@@ -14,6 +14,7 @@ import type { Operator } from '../../../placement/operators/operator.js';
 import { Planner } from '../../../placement/planning/planner.js';
 import { Scrubber } from '../../../placement/scrub/scrubber.js';
 import type { ScrubVerdict } from '../../../placement/scrub/verdict.js';
+import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { epochIsNewer } from '../../../placement/state/state_records.js';
 import { finish } from '../../../placement/paced_work.js';
@@ -36,6 +37,10 @@ export class PlannerDriver {
   #framesHandled = 0;
 
   constructor(world: StoreWorld, replicaCount: number, bytesPerSecond = 64 * 1024 * 1024, sizes = shardSizesDefault) {
+    this.state.restoreMeta({
+      ...this.state.metaRecord,
+      clusterVersion: { active: lifecycleVersion, required: lifecycleVersion },
+    });
     this.#world = world;
     const state = (): ClusterState => this.state;
     this.view = new ClusterView({ state, leaders: new LeaderTable(), times, sinceMs: world.clock.nowMs });
