@@ -18,7 +18,7 @@ t.test('the model and the code have the same decisions', async (t) => {
 
 t.test('the model and the code have the same merge rules', async (t) => {
   const defined = ['shard_logs.pml', 'merge_outcome.pml'].flatMap(listDefinitions);
-  for (const name of ['prepareMerge', 'commitMerge', 'forbidMerge', 'rollbackMerge']) {
+  for (const name of ['prepareMerge', 'commitMerge', 'forbidMerge', 'rollbackMerge', 'isMergeAborted']) {
     t.ok(name in mergeRules, `the code has ${name}`);
     t.ok(defined.includes(name), `the model has ${name}`);
   }
