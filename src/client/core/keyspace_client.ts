@@ -135,6 +135,16 @@ export class KeyspaceClient {
     return this.#calls.invoke(reads.getEntriesCall, keys, options);
   }
 
+  /** Like getEntries(), for the reads of a renewal. See writeUrgently(). */
+  getEntriesUrgently(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    return this.#calls.invoke(reads.urgentGetEntriesCall, keys, options);
+  }
+
+  /** Like getEntries(), but fails with KEY_LOCKED once a store has waited briefly for a transaction. */
+  getEntriesUnlessLocked(keys: readonly KeyLike[]): Promise<(DecodedRow | null)[]> {
+    return this.#calls.invoke(reads.getEntriesUnlessLockedCall, keys, noOptions);
+  }
+
   async batchGet(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(Buffer | null)[]> {
     return (await this.getEntries(keys, options)).map((entry) => entry?.value ?? null);
   }
@@ -165,8 +175,11 @@ export class KeyspaceClient {
   }
 
   /** Like scan(), but yields whole pages, whose rows are views of the response. */
-  scanPages(options: ScanOptions): AsyncGenerator<readonly KeyRow[], void, undefined> {
-    return this.#calls.iterate(reads.scanCall, options, options);
+  scanPages(
+    options: ScanOptions,
+    locks: reads.LockHandling = 'wait',
+  ): AsyncGenerator<readonly KeyRow[], void, undefined> {
+    return this.#calls.iterate(reads.scanCalls[locks], options, options);
   }
 
   count(options: CountOptions = noOptions): Promise<number> {

@@ -6,6 +6,8 @@ import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, S
 import * as check from './arguments.js';
 import { batchKeysMax } from '../limits.js';
 import { batchGet, toBatchItem } from './router/batch.js';
+import { consistencyStale } from './router/consistency.js';
+import type { Lane } from './router/operation.js';
 import { countRows } from './router/range_count.js';
 import { scanPages } from './router/range_scan.js';
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
@@ -54,20 +56,26 @@ function parseKeys(keys: readonly KeyLike[], max: number): Buffer[] {
   return keys.map((key) => check.validateKey(key));
 }
 
-export const getEntriesCall: Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> = {
-  optionNames: check.readOptionNames,
-  isRefusable: true,
-  describe: (keys) => ({ operation: 'getMany', keys }),
-  parse: (keys) => parseKeys(keys, batchKeysMax),
-  run: async ({ core }, keys, options) => {
-    const context = toBatchContext(core, options);
-    const distinct = new Map(keys.map((key) => [toMapKey(key), key]));
-    const items = [...distinct.values()].map((key) => toBatchItem(core, key, key));
-    const found = new Map<string, DecodedRow>();
-    for (const { key, row } of await batchGet(context, items)) found.set(toMapKey(key), decodeRow(Buffer.from(row)));
-    return keys.map((key) => found.get(toMapKey(key)) ?? null);
-  },
-};
+function declareGetEntries(lane: Lane): Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> {
+  return {
+    optionNames: check.readOptionNames,
+    isRefusable: lane !== 'direct',
+    describe: (keys) => ({ operation: 'getMany', keys }),
+    parse: (keys) => parseKeys(keys, batchKeysMax),
+    run: async ({ core }, keys, options) => {
+      const context = toBatchContext(core, options, lane);
+      const distinct = new Map(keys.map((key) => [toMapKey(key), key]));
+      const items = [...distinct.values()].map((key) => toBatchItem(core, key, key));
+      const found = new Map<string, DecodedRow>();
+      for (const { key, row } of await batchGet(context, items)) found.set(toMapKey(key), decodeRow(Buffer.from(row)));
+      return keys.map((key) => found.get(toMapKey(key)) ?? null);
+    },
+  };
+}
+
+export const getEntriesCall = declareGetEntries('queued');
+export const urgentGetEntriesCall = declareGetEntries('direct');
+export const getEntriesUnlessLockedCall = declareGetEntries('noWait');
 
 /** The caller must not change the keys meanwhile, because they are not copied. */
 export const getInOrderCall: Call<readonly Buffer[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
@@ -109,28 +117,43 @@ export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly 
   },
 };
 
+/**
+ * What a scan does about a key that a transaction has locked.
+ *
+ *     wait     it retries until the lock is released
+ *     fail     it fails with KEY_LOCKED once the store has waited briefly
+ *     ignore   it is a stale read at the shard's leader, which lags less than any other replica
+ */
+export type LockHandling = 'wait' | 'fail' | 'ignore';
+
 /** A scan is not traced as a whole. Each of its pages is (range_scan.ts). */
-export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<readonly KeyRow[]>> = {
-  optionNames: check.scanOptionNames,
-  isRefusable: true,
-  parse: check.parseBounds,
-  run: ({ core }, { start, end, prefix }, options) =>
-    scanPages(core, {
-      start,
-      end,
-      prefix,
-      fullScan: options.fullScan ?? true,
-      after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
-      limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
-      reverse: options.reverse ?? false,
-      keysOnly: options.keysOnly ?? false,
-      pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
-      consistency: check.parseConsistency(options),
-      maxStalenessMs: check.parseMaxStaleness(options),
-      time: toTimeLimits(core, options),
-      signal: options.signal,
-    }),
-};
+function declareScan(locks: LockHandling): Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<readonly KeyRow[]>> {
+  return {
+    optionNames: check.scanOptionNames,
+    isRefusable: true,
+    parse: check.parseBounds,
+    run: ({ core }, { start, end, prefix }, options) =>
+      scanPages(core, {
+        start,
+        end,
+        prefix,
+        fullScan: options.fullScan ?? true,
+        after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
+        limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
+        reverse: options.reverse ?? false,
+        keysOnly: options.keysOnly ?? false,
+        pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
+        consistency: locks === 'ignore' ? consistencyStale : check.parseConsistency(options),
+        prefersLeader: locks === 'ignore',
+        lane: locks === 'fail' ? 'noWait' : 'queued',
+        maxStalenessMs: check.parseMaxStaleness(options),
+        time: toTimeLimits(core, options),
+        signal: options.signal,
+      }),
+  };
+}
+
+export const scanCalls = { wait: declareScan('wait'), fail: declareScan('fail'), ignore: declareScan('ignore') };
 
 export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly below: Buffer }, Promise<number>> = {
   optionNames: check.countOptionNames,

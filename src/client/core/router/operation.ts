@@ -45,7 +45,7 @@ type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' |
  *     queued     it waits for an in-flight slot, and a write waits for the earlier writes to its keys
  *     continued  as `queued`, but it gets a slot first and is never shed, because its transaction has begun
  *     direct     it skips both, because it belongs to admitted work or the queued operations may wait for it
- *     noWait     as `direct`, and it fails on a locked key, because its submitter holds locks
+ *     noWait     as `direct`, and it fails on a locked key, because its submitter holds locks or skips it
  *     commit     as `noWait`, but it waits if an earlier attempt may have been applied, to learn the outcome
  */
 export type Lane = 'queued' | 'continued' | 'direct' | 'noWait' | 'commit';
@@ -123,6 +123,8 @@ export abstract class Operation implements WireOp, WheelEntry {
   isOverdue = false;
   /** If not 0, only this store can serve it, and it fails if the store is unreachable. */
   pinnedStoreId = 0;
+  /** True if a stale read goes to a healthy leader instead of the nearest replica. */
+  prefersLeader = false;
   /** The number of attempts so far. */
   attempts = 0;
   /** The route of the current attempt. */

@@ -24,6 +24,7 @@ interface ScanRequest extends KeyBounds {
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
   readonly lane?: Lane;
+  readonly prefersLeader?: boolean;
 }
 
 /**
@@ -125,7 +126,9 @@ export function fetchPage(
   const bytes = startKey.length + endKey.length;
   return new Promise((resolve, reject) => {
     const init = { key, consistency, maxStalenessMs, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
-    core.submit(new ScanOperation(init, bounds, resolve), signal, request.lane);
+    const operation = new ScanOperation(init, bounds, resolve);
+    operation.prefersLeader = request.prefersLeader ?? false;
+    core.submit(operation, signal, request.lane);
   });
 }
 

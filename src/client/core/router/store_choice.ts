@@ -12,7 +12,8 @@ import { StoreDistances } from './store_distances.js';
 type ChoiceInput = Pick<
   Operation,
   'consistency' | 'pinnedStoreId' | 'attempts' | 'storeId' | 'failedStoreIds' | 'lastFailure'
->;
+> &
+  Partial<Pick<Operation, 'prefersLeader'>>;
 
 /** How suitable a replica is for a follower or stale read. Distance decides only within the best rank. */
 const readRanks = { lost: 0, lostLeader: 1, failed: 2, unhealthy: 3, unconnected: 4, healthy: 5 } as const;
@@ -131,7 +132,7 @@ export class StoreChoice {
     if (bestRank === readRanks.failed) return operation.failedStoreIds.find((id) => candidates.includes(id)) ?? 0;
     // The leader is the first to see a lock released, and only it can advance the shard's time.
     const kind = operation.lastFailure?.kind;
-    const prefersLeader = kind === 'notLeader' || kind === 'keyLocked';
+    const prefersLeader = operation.prefersLeader === true || kind === 'notLeader' || kind === 'keyLocked';
     if (prefersLeader && candidates.includes(shard.leaderStoreId)) return shard.leaderStoreId;
     return this.#pickNear(candidates, nowMs);
   }

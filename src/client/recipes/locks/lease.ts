@@ -322,7 +322,8 @@ export class Lease implements AsyncDisposable {
     const result = await this.#send(leftMs, async (options) => {
       const isRenewed = await renewEntry(client, entry, this.ttl, options);
       const needsRow = !isRenewed && this.#hasUnconfirmed(name);
-      return { isRenewed, row: needsRow ? await client.getEntry(entry.key, options) : undefined };
+      const [row] = needsRow ? await client.getEntriesUrgently([entry.key], options) : [];
+      return { isRenewed, row };
     });
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.

@@ -103,7 +103,7 @@ export class Claims {
   async #read(known: MessageClaim, dues: readonly number[]): Promise<Found | null> {
     const { client, layout, format } = this.#settings;
     const keys = dues.map((dueMs) => layout.messageKey(known.id, dueMs));
-    const entries = await client.getEntries(keys, this.#readOptions());
+    const entries = await client.getEntriesUrgently(keys, this.#readOptions());
     for (const [at, dueMs] of dues.entries()) {
       const entry = entries[at] ?? null;
       if (entry === null) continue;

@@ -40,6 +40,10 @@ export const ownHandlerWaitMs = 5_000;
 
 /** The interval at which a consumer polls its queue without a notification. */
 export const pollIntervalMs = 5_000;
+/** How often a consumer that skips locked messages checks them again. Each check waits at the store. */
+export const lockRecheckMs = 1_000;
+/** The stored messages that a consumer skips because they are locked. It waits behind further ones. */
+export const lockedMessagesMax = 1_000;
 /** The backoff of a consumer that cannot reach its queue. */
 export const pollRetryDelays: DelayBounds = { firstMs: 100, maxMs: 5_000 };
 /** The number of messages that a consumer claims in one poll. */

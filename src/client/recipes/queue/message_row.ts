@@ -59,7 +59,7 @@ export class MessageRow {
   }
 
   async #locate(): Promise<void> {
-    const entries = await this.#client.getEntries(this.#possibleKeys);
+    const entries = await this.#client.getEntriesUrgently(this.#possibleKeys);
     for (const [at, key] of this.#possibleKeys.entries()) {
       const revision = entries[at]?.revision;
       if (revision !== undefined) this.#current = { key, revision };

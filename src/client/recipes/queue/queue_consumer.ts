@@ -9,6 +9,7 @@ import type { KeyChange } from '../../core/watch/watch_part.js';
 import { ClaimSpread } from './claim_spread.js';
 import { claimsMax, messageBytesMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
 import { expiredError, MessageLease } from './message_lease.js';
+import { MessageReader } from './message_reader.js';
 import { MessageRow } from './message_row.js';
 import type { QueueLayout } from './queue_layout.js';
 
@@ -82,6 +83,7 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
 export class QueueConsumer<M> {
   readonly #options: QueueConsumerOptions<M>;
   readonly #spread: ClaimSpread;
+  readonly #reader: MessageReader;
   /** The messages that are being handled, until their outcome is written. */
   readonly #deliveries = new Set<MessageLease>();
   /** The codes that were reported since the queue last worked. */
@@ -116,6 +118,7 @@ export class QueueConsumer<M> {
   constructor(options: QueueConsumerOptions<M>) {
     this.#options = options;
     this.#spread = new ClaimSpread(options.runtime);
+    this.#reader = new MessageReader(options.client, options.runtime, options.layout.messagePrefix);
   }
 
   /** Resolves after stop() or abort(). Rejects after an error that no retry can fix. */
@@ -249,15 +252,13 @@ export class QueueConsumer<M> {
 
   /** Claims due messages for the free slots. Returns the time until the next poll, in milliseconds. */
   async #poll(): Promise<number> {
-    const { client, layout, runtime } = this.#options;
+    const { layout, runtime } = this.#options;
     const { messages, bytes } = this.#findCapacity();
     const freeSlots = Math.min(messages, Math.ceil(bytes / this.#messageBytes), claimsMax);
     if (freeSlots <= 0) return pollIntervalMs;
     const limit = this.#spread.candidates(freeSlots);
-    const keys: Buffer[] = [];
     const after = this.#hasSuspect ? this.#lastDeferredKey : undefined;
-    const scan = { prefix: layout.messagePrefix, after, keysOnly: true, limit, pageSize: limit };
-    for await (const { key } of client.scan(scan)) keys.push(key);
+    const keys = await this.#reader.listKeys(after, limit);
     const nowMs = runtime.wallMs();
     const due = keys.filter((key) => layout.readDueMs(key) <= nowMs);
     if (due.length > 0) await this.#claimAll(this.#spread.choose(due, freeSlots));
@@ -267,7 +268,8 @@ export class QueueConsumer<M> {
     if (!this.#isDrained) return 0;
     this.#resumeNotifications();
     const next = keys[due.length];
-    return next === undefined ? pollIntervalMs : Math.min(pollIntervalMs, layout.readDueMs(next) - runtime.wallMs());
+    const dueInMs = next === undefined ? Infinity : layout.readDueMs(next) - runtime.wallMs();
+    return Math.min(this.#reader.pollIntervalMs, dueInMs);
   }
 
   #findCapacity(): ReturnType<MessageRelay<M>['findCapacity']> {
@@ -282,16 +284,14 @@ export class QueueConsumer<M> {
   }
 
   async #claimAll(keys: readonly Buffer[]): Promise<void> {
-    const rows = await this.#options.client.getEntries(keys);
+    const found = await this.#reader.read(keys);
     if (this.#stopped.signal.aborted) return;
-    const sizes = rows.map((row) => row?.value.length ?? 0);
+    const sizes = found.map(({ row }) => row?.value.length ?? 0);
     this.#messageBytes = Math.max(1, ...sizes);
     let fitting = 0;
-    for (let { bytes } = this.#findCapacity(); bytes > 0 && fitting < keys.length;) bytes -= sizes[fitting++] ?? 0;
+    for (let { bytes } = this.#findCapacity(); bytes > 0 && fitting < found.length;) bytes -= sizes[fitting++] ?? 0;
     if (fitting < keys.length) this.wake();
-    const claims = await Promise.allSettled(
-      keys.slice(0, fitting).map((key, at) => this.#claim(key, rows[at] ?? null)),
-    );
+    const claims = await Promise.allSettled(found.slice(0, fitting).map(({ key, row }) => this.#claim(key, row)));
     let lost = 0;
     for (const claim of claims) {
       if (claim.status === 'rejected') throw claim.reason;
