@@ -1,4 +1,5 @@
 import { must } from '../src/base/assert.js';
+import { timeoutMsDefault } from '../src/client/limits.js';
 import type { LoadGenerator } from './support/load/generator.js';
 import type { LoadRequest, LoadResult } from './support/load/protocol.js';
 import { buildGoPrograms, findPython, type Skerry, type System, Systems } from './support/load/systems.js';
@@ -58,6 +59,9 @@ const entryPoints = {
 } satisfies Record<string, EntryPoint>;
 const entryNames = Object.keys(entryPoints) as (keyof typeof entryPoints)[];
 
+/** Shedding begins only once the backlog exceeds the timeout, so the goals apply after two timeouts. */
+const onsetSeconds = (2 * timeoutMsDefault) / 1000;
+
 const specs = {
   through: { kind: 'text', about: 'entry points; node4 is four processes', default: entryNames.join() },
   loads: { kind: 'text', about: 'loads', default: loadNames.join() },
@@ -67,7 +71,13 @@ const specs = {
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 81, max: 1_048_576 },
   warmup: { kind: 'number', about: 'seconds of warm-up per case', default: 8, min: 0, max: 3_600 },
   peak: { kind: 'number', about: 'seconds in which the peak is measured', default: 4, min: 0.1, max: 3_600 },
-  onset: { kind: 'number', about: 'seconds of overload that are not measured', default: 4, min: 0, max: 3_600 },
+  onset: {
+    kind: 'number',
+    about: 'seconds of overload that are not measured',
+    default: onsetSeconds,
+    min: 0,
+    max: 3_600,
+  },
   seconds: { kind: 'number', about: 'measured seconds of overload', default: 16, min: 0.1, max: 3_600 },
   lock: { kind: 'number', about: 'TTL in seconds of the lock that each client holds', default: 3, min: 1, max: 3_600 },
   runs: { kind: 'integer', about: 'runs of each case', default: 1, min: 1, max: 1_000 },

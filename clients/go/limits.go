@@ -55,7 +55,7 @@ const (
 	// receiveWindowBytes holds many responses, so that a store rarely waits for credit.
 	receiveWindowBytes = 4 << 20
 
-	// A queue is overloaded once it has been growing for one in overloadTimeoutDivisor parts of a call's timeout, by
+	// An overloaded queue has been growing for one in overloadTimeoutDivisor parts of a call's timeout, by
 	// more than one in overloadGrowthDivisor served calls. The overload ends after overloadGap without growth.
 	overloadTimeoutDivisor = 5
 	overloadGrowthDivisor  = 32

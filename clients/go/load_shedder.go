@@ -20,6 +20,8 @@ type loadShedder struct {
 	lastArrival, intervalStart          time.Time
 	servedInInterval, droppedInInterval int
 	servedPerSecond                     float64
+	// peakPerSecond is the highest service rate in the period of growth.
+	peakPerSecond float64
 	// growth is the length of the period in which high has been rising, and calm is the time since its last rise.
 	isGrowing    bool
 	growth, calm time.Duration
@@ -49,9 +51,19 @@ func (s *loadShedder) hasWaitedTooLong(timeout, waited time.Duration, waiting in
 }
 
 func (s *loadShedder) isOverloaded(timeout time.Duration, waiting int) bool {
+	if !s.isGrowing || waiting < s.waitingMin {
+		return false
+	}
 	sustained := timeout / overloadTimeoutDivisor
-	hasLasted := s.growth > sustained || s.isFlooded && timeout <= timeoutDefault
-	return hasLasted && s.isGrowing && waiting >= s.waitingMin && float64(s.unserved) > s.servedPerSecond*sustained.Seconds()
+	if s.isFlooded && timeout <= timeoutDefault {
+		return float64(s.unserved) > s.servedPerSecond*sustained.Seconds()
+	}
+	// Until a call has failed, a dip in the rate must not get a spike refused.
+	rate := s.peakPerSecond
+	if s.dropped > 0 {
+		rate = s.servedPerSecond
+	}
+	return s.growth > sustained && float64(s.unserved) > rate*timeout.Seconds()
 }
 
 // limitRunning returns how many calls may be at the server. While the queue grows, more would only wait there, where
@@ -86,6 +98,10 @@ func (s *loadShedder) endIntervalIfDue(now time.Time) {
 	}
 	kept := math.Pow(0.5, elapsed.Seconds()/serviceRateHalfLife.Seconds())
 	s.servedPerSecond = kept*s.servedPerSecond + (1-kept)*float64(s.servedInInterval)/elapsed.Seconds()
+	if !s.isGrowing {
+		s.peakPerSecond = 0
+	}
+	s.peakPerSecond = max(s.peakPerSecond, s.servedPerSecond, float64(s.servedInInterval)/elapsed.Seconds())
 	if (s.high-s.earlierHigh)*overloadGrowthDivisor > s.servedInInterval {
 		if s.isGrowing {
 			s.growth += s.calm + min(elapsed, overloadGap)

@@ -3,6 +3,7 @@ package skerry
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -37,14 +38,30 @@ func simulateQueue(duration time.Duration, arrivals func(ms, waiting int) int) (
 }
 
 func TestOnlySustainedOverloadIsShed(t *testing.T) {
-	refused, waited := simulateQueue(4*time.Second, func(int, int) int { return 3 })
-	if refused < 7000 || waited > waitingMax+10*time.Millisecond {
+	refused, waited := simulateQueue(2*timeoutDefault, func(int, int) int { return 3 })
+	if refused < 39_000 || waited > waitingMax+10*time.Millisecond {
 		t.Fatalf("%d calls were refused, and the last one waited for %v", refused, waited)
 	}
 	refused, _ = simulateQueue(9*time.Second, func(ms, _ int) int { return map[int]int{0: 4000, 500: 4000}[ms] })
 	expect(t, refused, 0)
 	refused, _ = simulateQueue(20*time.Second, func(_, waiting int) int { return 8000 - waiting })
 	expect(t, refused, 0)
+}
+
+func TestASpikeThatFitsIntoTheTimeoutIsNotShed(t *testing.T) {
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		burstMax, isOver := 4+random.IntN(6), false
+		refused, waited := simulateQueue(4*timeoutDefault, func(_, waiting int) int {
+			if isOver = isOver || waiting > 9500; isOver {
+				return 0
+			}
+			return random.IntN(burstMax + 1)
+		})
+		if refused > 0 || waited < 9*time.Second {
+			t.Errorf("seed %d: %d calls were refused, and the last one waited for %v", seed, refused, waited)
+		}
+	}
 }
 
 func TestGateAdmitsInOrderAndWidensWhileNothingEnds(t *testing.T) {

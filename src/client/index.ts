@@ -25,7 +25,7 @@
  * - transactions/: optimistic transactions (runner.ts) and two-phase commit (commit_operation.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
  * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
- * - load/: admission control, which limits the operations in flight and sheds load early.
+ * - load/: admission control, which limits the operations in flight and sheds excess load.
  *
  * client_core.ts provides the router with connections and timers.
  *
@@ -50,8 +50,8 @@
  *   stores are slow. Further operations are queued. They are rejected if the queue exceeds waitingBytes or if
  *   they are unlikely to meet their deadline (load/load_control.ts).
  *
- * Not implemented: a staleness bound for stale reads, a preference for nearby followers, and the case in
- * which a merge brings two parts of a split batch into one shard while their outcome is unknown.
+ * Not implemented: the case in which a merge brings two parts of a split batch into one shard while their
+ * outcome is unknown.
  */
 export {
   AdminClient,

@@ -21,7 +21,7 @@ export const waitingMsMax = 100;
 export const waitingShareMax = 0.1;
 /** It drops a call that has waited for this multiple, such as one that it accepted before the overload. */
 export const waitingDropFactor = 5;
-/** A queue is overloaded once it has been growing for this share of a call's timeout (load_shedder.ts). */
+/** An overloaded queue has been growing for at least this share of a call's timeout (load_shedder.ts). */
 export const overloadTimeoutShare = 0.2;
 /**
  * Growth in this many intervals suffices once this many calls are unserved, or more for a timeout above the

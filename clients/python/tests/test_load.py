@@ -1,6 +1,7 @@
 """The queues of an overloaded client."""
 
 import asyncio
+import random
 from collections.abc import Callable
 
 import pytest
@@ -29,11 +30,19 @@ def simulate(seconds: int, arrivals: Callable[[int, int], int]) -> tuple[int, in
 
 
 async def test_only_sustained_overload_is_shed() -> None:
-    refused, waiting = simulate(4, lambda *_: 3)
-    assert refused > 7000
+    refused, waiting = simulate(20, lambda *_: 3)
+    assert refused > 39_000
     assert 80 < waiting <= 110
     assert simulate(9, lambda ms, _: 4000 if ms in (0, 500) else 0) == (0, 0)
     assert simulate(20, lambda _, waiting: 8000 - waiting)[0] == 0
+
+
+@pytest.mark.parametrize("seed", range(5))
+async def test_a_spike_that_fits_into_the_timeout_is_not_shed(seed: int) -> None:
+    draw = random.Random(seed).randint
+    factor = draw(2, 5)
+    spike_ms = 9000 // (factor - 1)
+    assert simulate(20, lambda ms, _: draw(0, 2 * factor) if ms < spike_ms else 0) == (0, 0)
 
 
 def find_refusing_iterations(arrivals: list[int]) -> list[bool]:

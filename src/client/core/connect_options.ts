@@ -39,9 +39,9 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly waitingOps?: number | undefined;
   /**
-   * By default, a call fails with CLIENT_OVERLOADED instead of waiting for more than 100 ms, once calls have
-   * been arriving faster than they are served for a fifth of its timeout. If this is false, calls always wait
-   * until their deadline.
+   * By default, a call fails with CLIENT_OVERLOADED instead of waiting for more than 100 ms, once calls keep
+   * arriving faster than they are served and their backlog exceeds its timeout. If this is false, calls
+   * always wait until their deadline.
    */
   readonly shedLoad?: boolean | undefined;
   /**

@@ -18,6 +18,13 @@ const fullError = new SkerryError('SERVER_BUSY', `${waitingCallsMax} calls wait 
   retryable: true,
   details: { limit: 'gateway_calls' },
 });
+const expiredError = new SkerryError(
+  'DEADLINE_EXCEEDED',
+  'the call timed out before this store could start it: retry later',
+  {
+    retryable: true,
+  },
+);
 
 /**
  * Bounds the calls and transactions that a gateway runs at a time. It starts a limited number in each
@@ -72,8 +79,15 @@ export class StartQueue {
     while (this.#started < startsPerIterationMax) {
       const call = this.#waiting.shift();
       if (call === undefined) return;
-      const isDropped = this.#shedder.hasWaitedTooLong(call.timeoutMs, nowMs - call.arrivedMs, this.#waiting.length);
-      if (isDropped) this.#shedder.refuse(call.refuse);
+      const waitedMs = nowMs - call.arrivedMs;
+      // A call that has expired in the queue must not count as served, or it would hide the overload.
+      if (waitedMs > call.timeoutMs) {
+        this.#shedder.recordDropped();
+        call.refuse(expiredError);
+        continue;
+      }
+      if (this.#shedder.hasWaitedTooLong(call.timeoutMs, waitedMs, this.#waiting.length))
+        this.#shedder.refuse(call.refuse);
       else this.#start(call);
     }
   }

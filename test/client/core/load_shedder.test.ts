@@ -86,7 +86,7 @@ void t.test('after an earlier stall, calls for an unavailable shard still do not
 void t.test('transactions that queue at the stores count as waiting', (t) => {
   const findRefusal = (areTransactions: boolean): boolean => {
     const { load, serve, admits } = createLoad();
-    while (load.window.ops < 4_000) {
+    while (load.window.ops < 12_000) {
       for (let at = 0; at < 100; at++) load.window.enter();
       if (!admits(0, areTransactions ? load.window.ops : 0)) return true;
       serve();

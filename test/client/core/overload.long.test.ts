@@ -228,10 +228,10 @@ for (const [clients, servedPerMs] of [
   );
 }
 
-t.test('with the default timeout, no call that is served from the fifth second on has waited long', async (t) => {
+t.test('with the default timeout, no call that is served after two timeouts has waited long', async (t) => {
   const world = new World();
-  for (let ms = 0; ms < 6_000; ms++) {
-    if (ms === 4_000) world.tookMs.length = 0;
+  for (let ms = 0; ms < 22_000; ms++) {
+    if (ms === 20_000) world.tookMs.length = 0;
     for (let i = 0; i < 6; i++) world.write(10_000);
     world.serve(2);
   }
@@ -242,8 +242,8 @@ t.test('with the default timeout, no call that is served from the fifth second o
 t.test('writes that wait for earlier writes to their keys are shed too', async (t) => {
   const world = new World();
   world.mayJoinRuns = false;
-  for (let ms = 0; ms < 6_000; ms++) {
-    if (ms === 4_000) world.tookMs.length = 0;
+  for (let ms = 0; ms < 22_000; ms++) {
+    if (ms === 20_000) world.tookMs.length = 0;
     if (ms % 4 > 0) world.write(10_000, `k${ms % 17}`);
     world.serve(ms % 4 === 0 ? 1 : 0);
   }
@@ -539,7 +539,7 @@ t.test('abandoned writes do not block other shards, however long an older write 
 
 t.test('overload errors have no stack trace, and later errors have one again', async (t) => {
   const world = new World();
-  for (let ms = 0; ms < 1_000; ms++) {
+  for (let ms = 0; ms < 4_000; ms++) {
     for (let i = 0; i < 6; i++) world.write(2_000);
     world.serve(2);
   }

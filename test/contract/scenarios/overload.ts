@@ -9,10 +9,10 @@ import type { Venue } from '../stage.js';
 /** Each transaction holds the key for `pauseMs`, so they arrive three times too fast for any machine. */
 const pauseMs = 45;
 const gapMs = pauseMs / 3;
-const timeoutMs = 10_000;
-/** By then a queue that sheds nothing is longer than the timeout. */
-const steadyFromMs = 6_000;
-const durationMs = 9_000;
+const timeoutMs = 4_000;
+/** By then the backlog has exceeded the timeout, and has been shed. */
+const steadyFromMs = 2 * timeoutMs;
+const durationMs = steadyFromMs + 3_000;
 const ttlMs = 5_000;
 const typedErrors = ['CLIENT_OVERLOADED', 'SERVER_BUSY', 'DEADLINE_EXCEEDED', 'UNDETERMINED'];
 

@@ -6,6 +6,7 @@ import { startsPerIterationMax, transactionWeight, waitingCallsMax } from '../..
 import { StartQueue } from '../../../src/frontends/gateway/start_queue.js';
 
 const turnMs = 20;
+const timeoutMs = 10_000;
 
 class World {
   nowMs = 0;
@@ -23,7 +24,7 @@ class World {
     for (let at = 0; at < count; at++) {
       const [number, arrivedMs] = [this.#calls++, this.nowMs];
       const start = (): void => void this.started.push({ number, waitedMs: this.nowMs - arrivedMs });
-      this.queue.enter({ weight, arrivedMs, timeoutMs: 10_000, start, refuse: (error) => this.errors.push(error) });
+      this.queue.enter({ weight, arrivedMs, timeoutMs, start, refuse: (error) => this.errors.push(error) });
     }
   }
 
@@ -49,8 +50,8 @@ t.test(
   'under overload, every iteration starts calls that have not waited long, and the rest are refused',
   async (t) => {
     const world = new World();
-    for (let turn = 0; turn < 250; turn++) {
-      if (world.nowMs === 4_000) world.started.length = 0;
+    for (let turn = 0; turn < 1_050; turn++) {
+      if (world.nowMs === 2 * timeoutMs) world.started.length = 0;
       world.arrive(3 * startsPerIterationMax);
       world.turn();
     }
@@ -59,6 +60,26 @@ t.test(
     t.strictSame([...new Set(world.errors.map(({ code }) => code))], ['CLIENT_OVERLOADED']);
   },
 );
+
+t.test('no spike is refused whose backlog fits into the timeout', async (t) => {
+  for (const factor of [2, 3, 4, 5]) {
+    const world = new World();
+    while (world.nowMs * (factor - 1) < 0.95 * timeoutMs) {
+      world.arrive(factor * startsPerIterationMax);
+      world.turn();
+    }
+    for (let ms = 0; ms < timeoutMs; ms += turnMs) world.turn();
+    t.equal(world.errors.length, 0, `${factor} times the capacity`);
+  }
+});
+
+t.test('a call that has expired in the queue is not started', async (t) => {
+  const world = new World();
+  world.arrive(startsPerIterationMax + 1);
+  world.nowMs += timeoutMs;
+  world.turn();
+  t.strictSame([world.started.length, world.errors[0]?.code], [startsPerIterationMax, 'DEADLINE_EXCEEDED']);
+});
 
 t.test('the queue is bounded, and a stopping store refuses the waiting calls', async (t) => {
   const world = new World();

@@ -65,7 +65,7 @@ RUNNING_MAX = 0.25
 IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
 # While a write with an unknown outcome is retried, no write to its shard may be numbered this much later.
 SESSION_SEQUENCES_MAX = 4096
-# A queue is overloaded once it has been growing for a share of a call's timeout, by more than a share of the
+# An overloaded queue has been growing for a share of a call's timeout, by more than a share of the
 # served calls. The overload ends after the gap without growth.
 OVERLOAD_TIMEOUT_SHARE = 1 / 5
 OVERLOAD_GROWTH_SHARE_MIN = 1 / 32

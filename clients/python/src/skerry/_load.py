@@ -49,6 +49,8 @@ class LoadShedder:
         self._last_arrival = self._interval_start = -math.inf
         self._served_in_interval = self._dropped_in_interval = 0
         self._served_per_second = 0.0
+        # The highest service rate in the period of growth.
+        self._peak_per_second = 0.0
         # The length of the period in which the high has been rising, and the time since its last rise.
         self._growth: float | None = None
         self._calm = 0.0
@@ -112,8 +114,11 @@ class LoadShedder:
         if self._growth is None or waiting < self._waiting_min:
             return False
         sustained = timeout * limits.OVERLOAD_TIMEOUT_SHARE
-        is_flooded = self._flood_ticks >= limits.FLOOD_TICKS and timeout <= limits.TIMEOUT_DEFAULT
-        return (is_flooded or self._growth > sustained) and self._unserved > self._served_per_second * sustained
+        if self._flood_ticks >= limits.FLOOD_TICKS and timeout <= limits.TIMEOUT_DEFAULT:
+            return self._unserved > self._served_per_second * sustained
+        # Until a call has failed, a dip in the rate must not get a spike refused.
+        rate = self._served_per_second if self._dropped > 0 else self._peak_per_second
+        return self._growth > sustained and self._unserved > rate * timeout
 
     def _end_growth(self, high: int) -> None:
         self._high = self._earlier_high = self._busy_high = high
@@ -125,6 +130,9 @@ class LoadShedder:
             return
         kept = 0.5 ** (elapsed / limits.SERVICE_RATE_HALF_LIFE)
         self._served_per_second = kept * self._served_per_second + (1 - kept) * self._served_in_interval / elapsed
+        if self._growth is None:
+            self._peak_per_second = 0.0
+        self._peak_per_second = max(self._peak_per_second, self._served_per_second, self._served_in_interval / elapsed)
         if self._high - self._earlier_high > self._served_in_interval * limits.OVERLOAD_GROWTH_SHARE_MIN:
             added = self._calm + min(elapsed, limits.OVERLOAD_GAP)
             self._growth, self._calm = 0 if self._growth is None else self._growth + added, 0

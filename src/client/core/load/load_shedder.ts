@@ -1,6 +1,7 @@
 import type { Runtime } from '../../../base/runtime.js';
 import type { SkerryError } from '../../errors.js';
 import * as limits from '../../limits.js';
+import { approximatePowerOfTwo } from '../power_of_two.js';
 import { overloadedError } from '../router/operation_errors.js';
 
 type Reject = (error: SkerryError) => void;
@@ -14,8 +15,11 @@ type Reject = (error: SkerryError) => void;
  *
  * - The number of unserved calls has been reaching new highs for a fifth of that timeout. A call is unserved
  *   if it is pending, was refused or has timed out. A burst reaches its high at once, and callers that await
- *   their calls never exceed their own number. A flood that saturates the process counts sooner.
- * - Serving all those calls would take a fifth of that timeout too.
+ *   their calls never exceed their own number.
+ * - Serving all those calls would take longer than the whole timeout. Until a call has failed, the estimate
+ *   uses the highest rate since the growth began, so that a dip does not get a spike refused.
+ *
+ * A flood is shed sooner, because accepting its calls would saturate the process.
  *
  * An overloaded queue is kept short, because a longer one adds latency and no throughput. It refuses a call
  * that would wait for longer than waitingMsMax, and drops one that has waited several times as long.
@@ -40,6 +44,8 @@ export class LoadShedder {
   #servedInInterval = 0;
   #droppedInInterval = 0;
   #servedPerMs = 0;
+  /** The highest service rate in the period of growth. */
+  #peakPerMs = 0;
   /** The length of the period of growth, or null without one, and the time since its last growth. */
   #growthMs: number | null = null;
   #calmMs = 0;
@@ -129,6 +135,7 @@ export class LoadShedder {
     if (this.#unserved <= this.#servedPerMs * sustainedMs) return false;
     const floodCalls = limits.flood.calls * Math.max(1, timeoutMs / limits.timeoutMsDefault);
     if (this.#growthIntervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
+    if (this.#unserved <= (this.#dropped > 0 ? this.#servedPerMs : this.#peakPerMs) * timeoutMs) return false;
     // The current interval counts too, because callers that saturate the process keep it from ending.
     return this.#growthMs + (this.#isGrowing() ? this.#countedMs(this.#lastActiveMs) : 0) > sustainedMs;
   }
@@ -160,8 +167,10 @@ export class LoadShedder {
     const nowMs = this.#runtime.nowMs();
     const elapsedMs = nowMs - this.#intervalStartMs;
     if (elapsedMs < limits.overloadIntervalMs) return;
-    const kept = 0.5 ** (elapsedMs / limits.serviceRateHalfLifeMs);
+    const kept = approximatePowerOfTwo(-elapsedMs / limits.serviceRateHalfLifeMs);
     this.#servedPerMs = kept * this.#servedPerMs + ((1 - kept) * this.#servedInInterval) / elapsedMs;
+    if (this.#growthMs === null) this.#peakPerMs = 0;
+    this.#peakPerMs = Math.max(this.#peakPerMs, this.#servedPerMs, this.#servedInInterval / elapsedMs);
     // No call can arrive while the process drops a large backlog, which must not end the overload.
     const calmMs = this.#hasArrivalInInterval ? elapsedMs : limits.overloadIntervalMs;
     if (this.#isGrowing()) {

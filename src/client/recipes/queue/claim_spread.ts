@@ -1,4 +1,5 @@
 import { randomInt, type Runtime } from '../../../base/runtime.js';
+import { approximatePowerOfTwo } from '../../core/power_of_two.js';
 import { candidatesMax, lostClaimsTarget, pollJitterMs, spreadMax } from './limits.js';
 
 /**
@@ -38,7 +39,7 @@ export class ClaimSpread {
 
   record(claims: number, lost: number): void {
     if (claims === 0) return;
-    const factor = Math.SQRT2 ** (lost / claims / lostClaimsTarget - 1);
+    const factor = approximatePowerOfTwo((lost / claims / lostClaimsTarget - 1) / 2);
     this.#spread = Math.min(Math.max(1, this.#spread * factor), spreadMax);
   }
 }
