@@ -92,7 +92,7 @@ export const guarantees: readonly Guarantee[] = [
     checkEmbedded: checkFrozenClient,
   },
   {
-    text: 'Under overload, some calls succeed, the others fail with a typed error, and locks and leases survive.',
+    text: 'If one key is overloaded, some calls succeed, the others get a typed error, and locks and leases survive.',
     exceptions: withoutRecipes,
     check: checkOverload,
     checkEmbedded: checkOverload,
