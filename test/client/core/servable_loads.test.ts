@@ -1,15 +1,16 @@
 import t from 'tap';
-import { randomInt } from '../../../src/base/runtime.js';
+import { Prng } from '../../../src/base/prng.js';
 import { connect, type Kv, SkerryError } from '../../../src/client/index.js';
-import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { createRandom } from '../../support/random.js';
 import { SimWorld } from '../support/sim_world.js';
 
 /*
- * A load that succeeds with `shedLoad: false` also succeeds without that option. Each seed draws a spike, which
- * first runs without shedding. It then runs with shedding, and with a timeout just above its slowest call.
+ * A load that succeeds with `shedLoad: false` also succeeds without that option. Each seed draws a spike,
+ * which first runs without shedding. It then runs with shedding, and a timeout just above its slowest call.
  */
 
-const seeds = 12;
+const spikesPerKind = 3;
+const seeds = createRandom();
 /** The margin covers the random delays of the network, which differ between the two runs. */
 const timeoutMargin = 1.15;
 const world = await SimWorld.startSingle({ splitKeys: ['m'] });
@@ -34,10 +35,10 @@ const kinds: readonly Kind[] = [
 ];
 
 async function runSpike(kind: Kind, seed: number, options: { timeoutMs: number; shedLoad?: boolean }) {
-  const random = new VirtualRuntime(world.clock, seed);
-  const count = randomInt(random, kind.calls, 1.5 * kind.calls);
-  const durationMs = randomInt(random, 1_500, 3_000);
-  const stallMs = randomInt(random, 30, 600);
+  const random = new Prng(seed);
+  const count = random.int(kind.calls, 1.5 * kind.calls);
+  const durationMs = random.int(1_500, 3_000);
+  const stallMs = random.int(30, 600);
   world.cluster.net.setConditions(0, 0, kind.linkMs);
   await using kv = await connect<number>({ ...world.options(), inFlightOps: kind.inFlightOps, ...options });
   await kv.set('first', 1, { timeoutMs: 60_000 });
@@ -48,7 +49,7 @@ async function runSpike(kind: Kind, seed: number, options: { timeoutMs: number; 
     const beganMs = world.clock.nowMs;
     const succeed = (): number => (slowestMs = Math.max(slowestMs, world.clock.nowMs - beganMs));
     const fail = (error: unknown): unknown => failures.add(error instanceof SkerryError ? error.code : error);
-    const burst = randomInt(random, 1, kind.calls / 20);
+    const burst = random.int(1, kind.calls / 20);
     for (let at = 0; at < burst; at++) calls.push(kind.call(kv, calls.length, stallMs).then(succeed, fail));
     await world.pass((burst * durationMs) / count);
   }
@@ -56,9 +57,10 @@ async function runSpike(kind: Kind, seed: number, options: { timeoutMs: number; 
   return { failures: [...failures], slowestMs };
 }
 
-for (const [at, kind] of kinds.entries()) {
+for (const kind of kinds) {
   t.test(`a spike that can be served is not shed: ${kind.name}`, async (t) => {
-    for (let seed = at + 1; seed <= seeds; seed += kinds.length) {
+    for (let spike = 0; spike < spikesPerKind; spike++) {
+      const seed = seeds.int(1, 1_000_000);
       const patient = await world.resolve(runSpike(kind, seed, { timeoutMs: 60_000, shedLoad: false }));
       const timeoutMs = Math.ceil(patient.slowestMs * timeoutMargin);
       const { failures } = await world.resolve(runSpike(kind, seed, { timeoutMs }));
