@@ -18,13 +18,6 @@ const fullError = new SkerryError('SERVER_BUSY', `${waitingCallsMax} calls wait 
   retryable: true,
   details: { limit: 'gateway_calls' },
 });
-const expiredError = new SkerryError(
-  'DEADLINE_EXCEEDED',
-  'the call timed out before this store could start it: retry later',
-  {
-    retryable: true,
-  },
-);
 
 /**
  * Bounds the calls and transactions that a gateway runs at a time. It starts a limited number in each
@@ -66,10 +59,13 @@ export class StartQueue {
     for (let call = this.#waiting.shift(); call !== undefined; call = this.#waiting.shift()) call.refuse(error);
   }
 
-  #start(call: ArrivedCall): void {
+  #start(call: ArrivedCall, waitedMs = 0): void {
     if (this.#started === 0) this.#runtime.nextTurn(() => this.#beginIteration());
     this.#started += call.weight;
-    this.#shedder.recordServed();
+    // An expired call ends at no cost, so counting it as served would hide the overload. It still starts,
+    // because a transaction without a deadline may name a longer timeout in its first request.
+    if (waitedMs > call.timeoutMs) this.#shedder.recordDropped();
+    else this.#shedder.recordServed();
     call.start();
   }
 
@@ -80,15 +76,9 @@ export class StartQueue {
       const call = this.#waiting.shift();
       if (call === undefined) return;
       const waitedMs = nowMs - call.arrivedMs;
-      // A call that has expired in the queue must not count as served, or it would hide the overload.
-      if (waitedMs > call.timeoutMs) {
-        this.#shedder.recordDropped();
-        call.refuse(expiredError);
-        continue;
-      }
-      if (this.#shedder.hasWaitedTooLong(call.timeoutMs, waitedMs, this.#waiting.length))
-        this.#shedder.refuse(call.refuse);
-      else this.#start(call);
+      const isDropped = this.#shedder.hasWaitedTooLong(call.timeoutMs, waitedMs, this.#waiting.length);
+      if (isDropped) this.#shedder.refuse(call.refuse);
+      else this.#start(call, waitedMs);
     }
   }
 }

@@ -73,12 +73,22 @@ t.test('no spike is refused whose backlog fits into the timeout', async (t) => {
   }
 });
 
-t.test('a call that has expired in the queue is not started', async (t) => {
+t.test('a stall alone refuses no call, because a transaction may have more time than is assumed', async (t) => {
   const world = new World();
   world.arrive(startsPerIterationMax + 1);
   world.nowMs += timeoutMs;
   world.turn();
-  t.strictSame([world.started.length, world.errors[0]?.code], [startsPerIterationMax, 'DEADLINE_EXCEEDED']);
+  t.strictSame([world.started.length, world.errors], [startsPerIterationMax + 1, []]);
+});
+
+t.test('once calls expire in the queue, an earlier high rate no longer delays shedding', async (t) => {
+  const world = new World();
+  while (world.nowMs < 2 * timeoutMs) {
+    if (world.nowMs < 500) world.arrive(startsPerIterationMax + 4);
+    else world.arrive(3, startsPerIterationMax);
+    world.turn();
+  }
+  t.ok(world.started.slice(-50).every(({ waitedMs }) => waitedMs < timeoutMs / 5));
 });
 
 t.test('the queue is bounded, and a stopping store refuses the waiting calls', async (t) => {
