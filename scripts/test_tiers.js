@@ -14,7 +14,13 @@ const laterSeeds = (offset) => ({
 export const nightlyParts = {
   runtimes: {
     subject: 'other runtimes, package managers and test runners',
-    files: ['packages/runtimes.', 'frontends/deno_kv/deno.', 'client/adapters/', 'support/setup_command.'],
+    files: [
+      'packages/runtimes.',
+      'sim/runtimes.',
+      'frontends/deno_kv/deno.',
+      'client/adapters/',
+      'support/setup_command.',
+    ],
   },
   harper: {
     subject: 'the second RocksDB binding',
@@ -120,6 +126,12 @@ export const nightlyParts = {
   seeds2: laterSeeds(125),
   seeds3: laterSeeds(250),
   seeds4: laterSeeds(375),
+  lifecycle: {
+    subject: '600 seeds of the profiles for splits, merges and moves',
+    files: [],
+    reruns: ['sim/many_seeds.'],
+    env: (seed) => ({ SEED: String(seed), SEED_COUNT: '600', FOCUS: 'lifecycle' }),
+  },
   random: {
     subject: 'the other randomized tests, with new seeds',
     files: ['storage/harper_histories.'],

@@ -38,6 +38,7 @@ jobs:
             seeds2,
             seeds3,
             seeds4,
+            lifecycle,
             random,
           ]
     steps:

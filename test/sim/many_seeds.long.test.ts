@@ -4,11 +4,13 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 
 const first = Number(process.env['SEED'] ?? 1);
-const seeds = `${first}..${first + 124}`;
+const count = Number(process.env['SEED_COUNT'] ?? 125);
+const focus = process.env['FOCUS'];
+const args = ['--seeds', `${first}..${first + count - 1}`, ...(focus === undefined ? [] : ['--focus', focus])];
 
-t.test(`the simulator passes the seeds ${seeds}`, async (t) => {
+t.test(`the simulator passes with ${args.join(' ')}`, async (t) => {
   const main = fileURLToPath(import.meta.resolve('./main.js'));
-  const child = spawn(process.execPath, [...process.execArgv, main, '--seeds', seeds], {
+  const child = spawn(process.execPath, [...process.execArgv, main, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   t.teardown(() => void child.kill());
@@ -16,5 +18,5 @@ t.test(`the simulator passes the seeds ${seeds}`, async (t) => {
   const lines = Buffer.concat(chunks).toString().split('\n');
   const isPass = (line: string): boolean => /^seed \d+ ok:/.test(line);
   t.strictSame(exit, [0, null], 'the simulator succeeds', { output: lines.filter((line) => !isPass(line)) });
-  t.equal(lines.filter(isPass).length, 125);
+  t.equal(lines.filter(isPass).length, count);
 });

@@ -10,7 +10,7 @@ import type { ReplicaEventName } from '../replica_events.js';
  * few kinds of request, fault and trigger, so that one kind does not hide the effects of another.
  */
 
-const requestNames = ['split', 'merge', 'move', 'cancel', 'transfer', 'addLearner'] as const;
+const requestNames = ['split', 'merge', 'move', 'cancel', 'transfer', 'addLearner', 'moveApart'] as const;
 export type ShardRequestName = (typeof requestNames)[number];
 
 const faultNames = [
@@ -70,16 +70,31 @@ export interface Profile {
 const profiles = {
   /** The seed makes every choice. */
   swarm: {},
-  /** The source of a merge stalls, while its target goes on to split, merge and move. */
+  /** One shard of a merge stalls, while the other goes on to split and merge. */
   merges: {
+    stores: 3,
     transactors: 0,
     delayMs: 0.5,
-    requests: ['split', 'merge', 'merge', 'cancel', 'move'],
+    requests: ['split', 'merge', 'merge', 'cancel'],
     faults: ['stallShard', 'stallShard', 'stallShard', 'outage', 'kill'],
-    triggers: ['prepared'],
+    triggers: ['mergeShard', 'prepared'],
     concurrentFaultsMax: 2,
     faultMsMax: 12_000,
     dataLoss: 'none',
+    hasShortTimeouts: true,
+    rounds: 1,
+  },
+  /** One shard of a merge stalls, while the other moves to different stores. */
+  separations: {
+    stores: 6,
+    placements: 1,
+    transactors: 0,
+    delayMs: 0.5,
+    requests: ['split', 'merge', 'merge', 'merge', 'moveApart', 'moveApart'],
+    faults: ['stallShard'],
+    triggers: ['mergeShard', 'prepared'],
+    concurrentFaultsMax: 1,
+    faultMsMax: 20_000,
     hasShortTimeouts: true,
     rounds: 1,
   },
@@ -145,12 +160,14 @@ function drawProfile(seed: number): Profile {
 }
 
 /** Returns the parts of a plan that a profile determines. */
-export function planProfile(name: ProfileName, seed: number) {
-  const fixed = profiles[name === 'lifecycle' ? (rotation[seed % rotation.length] ?? 'swarm') : name];
-  const profile = { ...drawProfile(seed), ...fixed };
+export function planProfile(focus: ProfileName, seed: number) {
+  const name = focus === 'lifecycle' ? (rotation[seed % rotation.length] ?? 'swarm') : focus;
+  const profile = { ...drawProfile(seed), ...profiles[name] };
   const { stores, placements, transactors } = profile;
   const prng = createSource(seed, 'limits');
   const limits = {
+    // Nothing may depend on the list of merges that a descriptor keeps for older releases.
+    ...(name === 'merges' && { mergedShardsMax: 1 }),
     ...(prng.chance(0.25) && drawLimits(prng)),
     ...(profile.hasShortTimeouts && drawTimeouts(createSource(seed, 'timeouts'))),
   };

@@ -4,6 +4,7 @@ import { ReplicaRole, type Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import type { SimCluster } from '../cluster.js';
 import { pick } from '../draws.js';
+import { findLeader } from '../scenarios/stage.js';
 import { keyspaceName } from '../workload.js';
 import type { ShardRequestName } from './profiles.js';
 
@@ -21,7 +22,11 @@ export async function sendShardRequest(
   const shards = cluster.shards();
   const operators = cluster.placementLeader()?.leading?.planner.table;
   if (operators === undefined || shards.length === 0) return;
-  const shard = pick(prng, shards);
+  // A request for a shard that cannot act would only hold its neighbour until the operator times out.
+  const isIdle = ({ shardId }: Shard): boolean =>
+    operators.onShard(shardId) === undefined && findLeader(cluster, shardId) !== undefined;
+  const idle = shards.filter(isIdle);
+  const shard = pick(prng, name === 'cancel' || idle.length === 0 ? shards : idle);
   const operator = operators.onShard(shard.shardId);
   if (operator !== undefined && name !== 'cancel') return;
   const request = { shardId: shard.shardId, wait: false };
@@ -37,13 +42,22 @@ export async function sendShardRequest(
     }
     case 'merge': {
       const target = shards[shards.indexOf(shard) + pick(prng, [-1, 1])];
-      if (target !== undefined && operators.onShard(target.shardId) === undefined)
-        await alignOrMerge(admin, shard, target);
+      if (target !== undefined && isIdle(target)) await alignOrMerge(admin, shard, target);
       return;
     }
     case 'move':
       if (free.length > 0) await admin.moveReplica({ ...request, fromStoreId: storeId, toStoreId: pick(prng, free) });
       return;
+    case 'moveApart': {
+      const at = shards.indexOf(shard);
+      const stalled = [shards[at - 1], shards[at + 1]].find((one) => one && !findLeader(cluster, one.shardId));
+      if (stalled === undefined) return;
+      const from = shard.replicas.find((replica) => replicaOn(stalled, replica.storeId) !== undefined);
+      const toStoreId = free.find((id) => replicaOn(stalled, id) === undefined);
+      if (from === undefined || toStoreId === undefined) return;
+      await admin.moveReplica({ ...request, fromStoreId: from.storeId, toStoreId });
+      return;
+    }
     case 'addLearner':
       if (free.length > 0) await admin.addReplica({ ...request, storeId: pick(prng, free), learner: true });
       return;

@@ -50,12 +50,15 @@ export class TriggeredFaults {
     for (const repair of this.#repairs) repair();
   }
 
-  onEvent({ name, storeId, shardId }: ReplicaEvent): void {
+  onEvent({ name, storeId, shardId, shard }: ReplicaEvent): void {
     const prng = this.#prng;
     if (!this.#isActive || !this.#profile.triggers.includes(name) || !prng.chance(triggerRate)) return;
     const { stores, clock } = this.#cluster;
     const victim = prng.chance(0.7) ? stores.find((one) => one.storeId === storeId) : pick(prng, stores);
-    if (victim !== undefined) clock.addTimer(prng.random() * pick(prng, delaysMs), () => this.#inject(victim, shardId));
+    const targetId = shard?.merge?.into?.shardId;
+    const affectedId = targetId !== undefined && prng.chance(0.4) ? targetId : shardId;
+    const delayMs = prng.random() * pick(prng, delaysMs);
+    if (victim !== undefined) clock.addTimer(delayMs, () => this.#inject(victim, affectedId));
   }
 
   isStalled(shardId: number, storeId: number): boolean {
