@@ -1,5 +1,6 @@
 import type { Prng } from '../../../src/base/prng.js';
 import { toError } from '../../../src/base/thrown.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { SimCluster } from '../cluster.js';
 import { createSource, pick } from '../draws.js';
 import { orNull } from '../scenarios/stage.js';
@@ -30,11 +31,14 @@ export class ProfileRun {
   async runRound(steps: number, afterStep: (step: number) => void): Promise<void> {
     const { clock, net, environment } = this.#cluster;
     const admin = await clock.resolve(this.#cluster.admin());
+    const isStalled = ({ shardId, replicas }: Shard): boolean =>
+      replicas.every(({ storeId }) => this.faults.isStalled(shardId, storeId));
     net.setConditions(this.#profile.delayMs, 0);
     for (let step = 0; step < steps; step++) {
       this.faults.step();
       for (let count = 0; count < requestsPerStep; count++) {
-        const request = sendShardRequest(this.#cluster, admin, pick(this.#prng, this.#profile.requests), this.#prng);
+        const name = pick(this.#prng, this.#profile.requests);
+        const request = sendShardRequest(this.#cluster, admin, name, this.#prng, isStalled);
         orNull(request).catch((error: unknown) => environment.unexpected(toError(error)));
         await clock.advance(this.#prng.int(5, 75));
       }

@@ -90,7 +90,7 @@ const profiles = {
     placements: 1,
     transactors: 0,
     delayMs: 0.5,
-    requests: ['split', 'merge', 'merge', 'merge', 'moveApart', 'moveApart'],
+    requests: ['split', 'merge', 'merge', 'moveApart', 'moveApart', 'moveApart', 'moveApart'],
     faults: ['stallShard'],
     triggers: ['mergeShard', 'prepared'],
     concurrentFaultsMax: 1,

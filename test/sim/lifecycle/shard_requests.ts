@@ -4,7 +4,6 @@ import { ReplicaRole, type Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import type { SimCluster } from '../cluster.js';
 import { pick } from '../draws.js';
-import { findLeader } from '../scenarios/stage.js';
 import { keyspaceName } from '../workload.js';
 import type { ShardRequestName } from './profiles.js';
 
@@ -18,13 +17,13 @@ export async function sendShardRequest(
   admin: AdminClient,
   name: ShardRequestName,
   prng: Prng,
+  isStalled: (shard: Shard) => boolean,
 ): Promise<void> {
   const shards = cluster.shards();
   const operators = cluster.placementLeader()?.leading?.planner.table;
   if (operators === undefined || shards.length === 0) return;
-  // A request for a shard that cannot act would only hold its neighbour until the operator times out.
-  const isIdle = ({ shardId }: Shard): boolean =>
-    operators.onShard(shardId) === undefined && findLeader(cluster, shardId) !== undefined;
+  // A request for a stalled shard would only hold its neighbour until the operator times out.
+  const isIdle = (one: Shard): boolean => operators.onShard(one.shardId) === undefined && !isStalled(one);
   const idle = shards.filter(isIdle);
   const shard = pick(prng, name === 'cancel' || idle.length === 0 ? shards : idle);
   const operator = operators.onShard(shard.shardId);
@@ -50,7 +49,7 @@ export async function sendShardRequest(
       return;
     case 'moveApart': {
       const at = shards.indexOf(shard);
-      const stalled = [shards[at - 1], shards[at + 1]].find((one) => one && !findLeader(cluster, one.shardId));
+      const stalled = [shards[at - 1], shards[at + 1]].find((one) => one !== undefined && isStalled(one));
       if (stalled === undefined) return;
       const from = shard.replicas.find((replica) => replicaOn(stalled, replica.storeId) !== undefined);
       const toStoreId = free.find((id) => replicaOn(stalled, id) === undefined);

@@ -1,4 +1,5 @@
 import { ageingMutants } from './ageing_mutants.js';
+import { lifecycleMutants } from './lifecycle_mutants.js';
 import type { SimMutant } from './mutant.js';
 import { regressions } from './regressions.js';
 
@@ -457,6 +458,7 @@ export const simMutants: readonly SimMutant[] = [
     foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   ...ageingMutants,
+  ...lifecycleMutants,
   ...regressions,
 ];
 
