@@ -4,7 +4,10 @@ import { SafetyError } from './verdict.js';
 
 export interface ObservedGroup {
   readonly groupId: number;
-  status(): Pick<GroupStatus, 'groupId' | 'replicaId' | 'role' | 'term' | 'leaderId' | 'commit'>;
+  status(): Pick<
+    GroupStatus,
+    'groupId' | 'replicaId' | 'role' | 'term' | 'leaderId' | 'commit' | 'firstIndex' | 'stableIndex'
+  >;
 }
 export type ObservedLog = Pick<GroupLog, 'firstIndex' | 'lastIndex' | 'term'>;
 
@@ -59,12 +62,14 @@ export class RaftOracle {
   }
 
   #observeGroup(name: string, group: ObservedGroup, log: ObservedLog): void {
-    const { groupId, role, term, leaderId, commit, replicaId } = group.status();
+    const { groupId, role, term, leaderId, commit, replicaId, firstIndex, stableIndex } = group.status();
     if (leaderId !== 0) this.#noteLeader(groupId, term, leaderId);
     const key = `${name}/${groupId}/${replicaId}`;
     const seen = this.#seen.get(key) ?? { committed: 0, matched: 0, matchedTerm: 0 };
     this.#seen.set(key, seen);
-    this.#checkCommitted(name, { groupId, term, commit }, log, seen);
+    // While a snapshot is installed, the stored log still has the entries that the snapshot replaces.
+    seen.committed = Math.max(seen.committed, firstIndex - 1);
+    this.#checkCommitted(name, { groupId, term, commit: Math.min(commit, stableIndex) }, log, seen);
     this.#checkMatching(name, groupId, log, seen);
     const groupTerm = `${groupId}/${term}`;
     if (role === 'leader' && !this.#leadersByTerm.has(groupTerm)) {

@@ -349,6 +349,7 @@ class Simulation {
 
   async #converge(): Promise<void> {
     await this.#faults.cancelDrains();
+    await this.#profileRun?.withdrawLearners();
     await this.#rangeRules.finish(() => this.#observe(false));
     const clients = [
       this.#workload,
