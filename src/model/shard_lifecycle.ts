@@ -69,11 +69,11 @@ export function supersedes(later: Shard, record: Shard): boolean {
 
 /**
  * Rule 3: whether a snapshot may replace a local replica that it overlaps. An initialized replica gains keys
- * only by merges, so the other one was merged away. An empty replica may be the new half of a split, and the
- * other one its parent, or a source that its parent has yet to absorb.
+ * only by merges, so a shard whose start key it has gained was merged away. An empty replica may be the new
+ * half of a split, and the other one its parent, or a source that its parent has yet to absorb.
  */
 export function snapshotReplaces(snapshot: Shard, isInitialized: boolean, overlapped: Shard): boolean {
-  return isInitialized && versionOf(overlapped) < versionOf(snapshot);
+  return isInitialized && supersedes(snapshot, overlapped);
 }
 
 /** Rule 3: whether a local replica may still apply a merge, given placement's record for its start key. */

@@ -22,6 +22,7 @@ import {
   snapshotClaimMs,
   snapshotsLoadingMax,
   staleQueriesMax,
+  startingGroupsMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
 import { Contradictions } from './contradictions.js';
@@ -547,11 +548,12 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     }
     await this.engine.write(batch);
     await this.engine.sync();
-    for (const { machine, entry } of arrivals) {
+    // Elections may wait for these replicas, so their logs share a sync too.
+    await pLimit(startingGroupsMax).map(arrivals, async ({ machine, entry }) => {
       // If the entry has changed, a split has created the replica meanwhile, and its record overwrote this
       // one.
       if (this.#entries.get(machine.shardId) === entry) await this.start(machine);
-    }
+    });
   }
 
   /** Rejects a snapshot that overlaps another local replica, which must first be split, merged or removed. */

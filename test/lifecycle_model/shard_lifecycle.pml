@@ -37,7 +37,7 @@ inline markMerge(result, left, right) {
 
 /* Rule 3: a snapshot may replace a local replica that it overlaps. */
 #define snapshotReplaces(snapshot, isForInitialized, overlapped) \
-  (isForInitialized && overlapped.version < snapshot.version)
+  (isForInitialized && supersedes(snapshot, overlapped))
 
 /* Rule 3: a local replica may still apply a merge, given the shard that placement has for its keys. */
 #define mayAbsorb(neighbour, recordId) (!recordId || neighbour.version < recorded(recordId).version)

@@ -7,6 +7,7 @@ import { must } from '../../src/base/assert.js';
 import { Partitioning, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { inRange } from '../../src/model/encoded_key.js';
+import { snapshotReplaces } from '../../src/model/shard_lifecycle.js';
 import { getEpoch } from '../../store/shard/descriptor.js';
 import {
   commitMerge,
@@ -128,4 +129,19 @@ t.test('whatever the order of the reports, no key goes back, and placement ends 
   });
   fc.assert(property, { numRuns: rounds(500) });
   t.ok(gaps > 0);
+});
+
+t.test('a snapshot does not replace a replica of which its shard has absorbed only a split half', async (t) => {
+  const [c, e] = [Buffer.from('c'), Buffer.from('e')];
+  const { live, all, absorbed } = runHistory([
+    ['split', e],
+    ['split', c],
+    ['right', c],
+    ['commit', c],
+  ]);
+  const snapshot = must(live[1], 'the target');
+  // A restored disk can have the left shard from before its second split.
+  t.equal(snapshotReplaces(snapshot, true, must(all[1], 'the left shard')), false);
+  t.equal(snapshotReplaces(snapshot, true, must(absorbed[0], 'the source')), true);
+  t.equal(snapshotReplaces(snapshot, false, must(absorbed[0], 'the source')), false);
 });
