@@ -43,6 +43,7 @@ export const nightlyParts = {
       'compat/stored_data_317fdd80.',
       'compat/stored_data_4643a14e.',
       'compat/stored_data_6c698baf.',
+      'compat/stored_data_742047d5.',
       'compat/wire_version1.',
     ],
   },

@@ -16,14 +16,14 @@ import { eventually, isSettled, shardsOf, storesOf } from '../cluster/support.js
 import { pollCommand, SkerryCommand } from '../compat/support/command.js';
 import { buildRelease, importEntry, releases } from '../compat/support/releases.js';
 import { UpgradeSteps } from '../compat/support/upgrade.js';
-import { assertMatch, assertRejects } from '../support/assertions.js';
+import { assertMatch } from '../support/assertions.js';
 import { listEntries } from '../tools/backup/support/backup_rig.js';
 import { type Ended, ended } from '../tools/cli/support/run_skerry.js';
 import { ReplicaLoad } from './replica_load.js';
 import { SecureSite } from './secure_site.js';
 
 /*
- * A release check that upgrades a cluster, its standby and their mirror from 0.4.0, with TLS, users and one
+ * A release check that upgrades a cluster, its standby and their mirror from 0.5.0, with TLS, users and one
  * slow disk. The JavaScript, Go and Python clients of both releases apply a load throughout. A range policy
  * then moves keys to a new store, and the check ends with a switchover to the standby.
  *
@@ -43,7 +43,7 @@ const put = { op: 'put', key: 'probe', value: 'v', timeoutMs } as const;
 const commit = { op: 'atomic', increments: ['a/probe', 'z/probe'], timeoutMs } as const;
 
 if (skipWithoutPython !== false) throw new Error(skipWithoutPython);
-const release = '742047d5';
+const release = '92f21a8c';
 const released = await buildRelease(release);
 let root = released;
 const disk = new SlowDisk();
@@ -130,9 +130,9 @@ const load = new ReplicaLoad({
 });
 const mixed = new MixedLoad([
   go,
-  startWorker('Go 0.4.0', oldWorkers.Go, source, tokens.writer),
+  startWorker('Go 0.5.0', oldWorkers.Go, source, tokens.writer),
   startWorker('Python', newWorkers.Python, source, tokens.writer),
-  startWorker('Python 0.4.0', oldWorkers.Python, source, tokens.writer),
+  startWorker('Python 0.5.0', oldWorkers.Python, source, tokens.writer),
   new JavaScriptWorker(writer),
 ]);
 t.teardown(() => Promise.all([load.stop(), mixed.stop()]));
@@ -150,20 +150,15 @@ function setRanges(): Promise<unknown> {
   );
 }
 
-async function assertRangesAreRejected(t: Test): Promise<void> {
-  await assertRejects(t, setRanges(), { details: { reason: 'VERSION_TOO_LOW' } });
-}
-
 /** Each phase depends on the previous one, so the first failure ends the check. */
 async function phase(title: string, run: (t: Test) => Promise<void>): Promise<void> {
   if (t.passing()) await t.test(title, run);
 }
 
-await phase('all servers run 0.4.0', async (t) => {
+await phase('all servers run 0.5.0', async (t) => {
   disk.set({ ...slowDelays, pid: slowStore.pid });
   await source.command.text('cluster version hold');
   await advance(t, 'before the upgrade');
-  await assertRangesAreRejected(t);
 });
 
 await phase('the placement members are upgraded', async (t) => {
@@ -181,7 +176,6 @@ await phase('the stores are upgraded', async (t) => {
     await advance(t, `after the upgrade of ${store.name}`);
   }
   assertMatch(t, await steps.version(), { active: releases[release].clusterVersion, held: true });
-  await assertRangesAreRejected(t);
 });
 
 await phase('the standby and the mirror are upgraded', async (t) => {
@@ -189,7 +183,7 @@ await phase('the standby and the mirror are upgraded', async (t) => {
     for (const server of [...standby.cluster.placements, ...standby.cluster.stores]) await server.restart();
   });
   await new UpgradeSteps(standby.cluster).waitForVersion(supportedVersions.max);
-  await load.advance(t, 'with the mirror of 0.4.0 between upgraded clusters');
+  await load.advance(t, 'with the mirror of 0.5.0 between upgraded clusters');
   t.ok(mirror.child.kill('SIGTERM'), 'one mirror process ran throughout');
   await mirror.exit;
   mirror = startMirror();

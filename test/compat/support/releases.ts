@@ -75,6 +75,7 @@ export function buildRelease(release: Release): Promise<string> {
 }
 
 export interface Manifest {
+  readonly version: string;
   readonly bin: Readonly<Record<string, string>>;
   readonly exports: Readonly<Record<string, string | { readonly types: string; readonly default: string }>>;
 }

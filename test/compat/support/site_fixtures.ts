@@ -3,11 +3,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { credentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
-import { packageRoot } from '../../../src/base/package_root.js';
 import { Caller, incrementOf } from '../../frontends/gateway/support.js';
 import { ended } from '../../tools/cli/support/run_skerry.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
 import { pollCommand } from './command.js';
+import { readManifest } from './releases.js';
 import { assertContains } from './service_fixtures.js';
 
 async function incrementOnce({ cluster, caFile, options }: ClusterUser): Promise<unknown> {
@@ -93,19 +93,20 @@ export const siteFixtures: readonly Fixture[] = [
 export const lineageFixture: Fixture = {
   name: 'the lineage of a standby, and its peer',
   notInBackup: true,
-  async create({ command }) {
-    const { lineage, peer } = await command.json<{ lineage: unknown; peer: unknown }>(
-      'mirror status --keyspace following',
-    );
-    same(lineage, 'verified');
+  async create(user) {
+    const peer = await checkLineage(user);
     assert.ok(peer);
-    return async ({ command, root }) => {
-      const status = await pollCommand('the claim of the stopped mirror expires', async () => {
-        const found = await command.json<{ mirrorRunning: unknown }>('mirror status --keyspace following');
-        return found.mirrorRunning === false ? found : null;
-      });
-      // The current command says `unchecked` for an intact lineage that no mirror is checking.
-      assertContains(status, { lineage: root === packageRoot ? 'unchecked' : lineage, peer });
-    };
+    return async (user) => assertContains(await checkLineage(user), peer);
   },
 };
+
+/** Returns the standby's peer. */
+async function checkLineage({ command, root }: ClusterUser): Promise<unknown> {
+  const { lineage, peer } = await pollCommand('the claim of the stopped mirror expires', async () => {
+    const found = await command.json<Record<string, unknown>>('mirror status --keyspace following');
+    return found['mirrorRunning'] === false ? found : null;
+  });
+  // Later commands say `unchecked` for an intact lineage that no mirror is checking.
+  same(lineage, readManifest(root).version === '0.4.0' ? 'verified' : 'unchecked');
+  return peer;
+}
