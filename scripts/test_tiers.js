@@ -32,6 +32,7 @@ export const nightlyParts = {
       'compat/bounded_staleness.',
       'compat/cluster_version.',
       'compat/format1.',
+      'compat/merges_in_flight.',
       'compat/migration.',
       'compat/mirror.',
       'compat/older_clients.',
