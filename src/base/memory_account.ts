@@ -67,7 +67,7 @@ export class MemoryAccount {
 
   /** The size above which a request must fail permanently, instead of asking admit(). */
   get requestBytesMax(): number {
-    return Math.floor(this.bytesMax * largestRequestShare);
+    return this.#limitRequest(this.bytesMax);
   }
 
   /**
@@ -76,8 +76,10 @@ export class MemoryAccount {
    * as it grows, so large requests that compete cannot all fail.
    */
   admit(request: object, heldBytes: number): boolean {
-    if (this.isLarge(request)) return this.freeBytes >= 0;
     if (this.isFairShare(heldBytes)) return true;
+    // Siblings may have taken a part of what this account could otherwise hold.
+    if (heldBytes > this.#limitRequest(this.bytes + this.freeBytes)) return false;
+    if (this.isLarge(request)) return this.freeBytes >= 0;
     if (this.#largeRequest !== null || this.freeBytes < this.bytesMax * headroomShare) return false;
     this.#largeRequest = request;
     return true;
@@ -115,6 +117,11 @@ export class MemoryAccount {
   close(): void {
     this.#parent?.add(-this.#chargedBytes());
     this.#parent = null;
+  }
+
+  /** However large a request grows, it leaves the reserved bytes to the others. */
+  #limitRequest(capacityBytes: number): number {
+    return Math.floor(Math.min(capacityBytes * largestRequestShare, capacityBytes - this.#reservedBytes));
   }
 
   #chargedBytes(): number {

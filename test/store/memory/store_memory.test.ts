@@ -1,5 +1,5 @@
 import t from 'tap';
-import { commandBytesMax } from '../../../src/base/limits.js';
+import { commandBytesMax, valueBytesMax } from '../../../src/base/limits.js';
 import { transactionBytesMax, transactionKeysMax, transactionReadBytesMax } from '../../../src/client/limits.js';
 import { entryOverheadBytes, responseBytesMax } from '../../../src/frontends/gateway/limits.js';
 import { commandMemoryBytesMax, unreadRepliesMax } from '../../../src/frontends/redis/limits.js';
@@ -62,4 +62,19 @@ t.test('the recommended memory holds the largest request of each kind', async (t
   const overheadBytes = 2 * transactionKeysMax * entryOverheadBytes + responseBytesMax;
   t.ok(memory.streams.fits(transactionReadBytesMax + transactionBytesMax + overheadBytes), 'a transaction');
   t.ok(memory.redis_commands.fits(commandMemoryBytesMax) && memory.streams.fits(unreadRepliesMax), 'a Redis reply');
+});
+
+t.test('the largest value can arrive beside a large request, however far that has grown', async (t) => {
+  for (const budget of [256 * MiB, GiB, 2 * GiB]) {
+    for (const siblingBytes of [0, 24 * MiB]) {
+      const { incoming, streams } = createStoreMemory(budget);
+      t.ok(incoming.requestBytesMax >= incoming.bytesMax / 2, 'no request within the fair share is too large');
+      streams.add(siblingBytes);
+      const request = {};
+      do incoming.add(MiB);
+      while (incoming.admit(request, incoming.bytes));
+      incoming.add(valueBytesMax);
+      t.ok(incoming.isFairShare(valueBytesMax), `with ${budget / MiB} MiB`);
+    }
+  }
 });

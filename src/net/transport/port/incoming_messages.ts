@@ -44,11 +44,12 @@ export function boundCalls(session: ServerHttp2Session, unfinished: MemoryAccoun
       const hasCompleted = bytes < chunk.length;
       if (hasCompleted) unfinished.dismiss(message);
       const excess = findExcess(headers[':path'] ?? '', message.length, unfinished);
+      const heldBytes = unfinished.isLarge(message) ? message.held : connectionBytes;
       if (excess !== null && stream.listenerCount(tooLargeEvent) > 0) {
         // After a response, the status may wait for the client to read, and grpc-js buffers until then.
         if (!stream.headersSent) release();
         stream.emit(tooLargeEvent, toTooLargeStatus(excess));
-      } else if (bytes <= 0 || unfinished.admit(message, connectionBytes)) {
+      } else if (bytes <= 0 || unfinished.admit(message, heldBytes)) {
         if (unfinished.isLarge(message)) share(0);
       } else {
         // The calls that compete with this one must not fail too while it is being closed.
