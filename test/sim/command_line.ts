@@ -119,6 +119,14 @@ const jobs = values.jobs === undefined ? availableParallelism() : numberOf(value
 
 /** The coverage marks that the seeds of this process and of its children have reached. */
 const reached = new Set<string>();
+/** The keys in the progress checks of those seeds. */
+const keyTotals = { served: 0, withoutMajority: 0, blockedByParent: 0 };
+
+/** What a child sends to its parent after each seed. */
+interface SeedReport {
+  readonly marks: readonly string[];
+  readonly counts: Outcome['counts'];
+}
 
 function commit(): string {
   try {
@@ -142,7 +150,7 @@ async function runHere(): Promise<number> {
     const realMs = performance.now() - startMs;
     if (values.trace) console.log(outcome.trace.join('\n'));
     console.log(lineOf(outcome, realMs));
-    noteMarks([...outcome.marks]);
+    noteSeed({ marks: [...outcome.marks], counts: outcome.counts });
     if (outcome.failure === null) continue;
     const { kind, problem } = outcome.failure;
     const again = [`--seed ${seed}`, ...changeArguments].join(' ');
@@ -153,26 +161,30 @@ async function runHere(): Promise<number> {
   return worst;
 }
 
-function noteMarks(marks: readonly string[]): void {
-  for (const name of marks) reached.add(name);
-  process.send?.(marks);
+function noteSeed(report: SeedReport): void {
+  for (const name of report.marks) reached.add(name);
+  for (const name of ['served', 'withoutMajority', 'blockedByParent'] as const) keyTotals[name] += report.counts[name];
+  process.send?.(report);
 }
 
-function printMarks(): void {
+function describeKeys({ served, withoutMajority, blockedByParent }: typeof keyTotals): string {
+  return `${served} keys served, ${withoutMajority} without a majority, ${blockedByParent} blocked by a parent`;
+}
+
+function printSummary(): void {
+  console.log(`while servers were down: ${describeKeys(keyTotals)}`);
   const missed = listMissedMarks(reached);
   console.log(`reached ${reached.size} of ${markNames.length} marks: ${[...reached].sort().join(', ')}`);
   if (missed.length > 0) console.log(`not reached: ${missed.sort().join(', ')}`);
 }
 
 function lineOf({ seed, failure, counts, hash, marks }: Outcome, realMs: number): string {
-  const { answered, open, refused, faults, shards, merged, compared, transactions, virtualMs } = counts;
-  const { rolledBack, served, withoutMajority } = counts;
+  const { answered, open, refused, faults, shards, merged, rolledBack, compared, transactions, virtualMs } = counts;
   const speed = (virtualMs / realMs).toFixed(0);
   return (
     `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ` +
     `${faults} faults, ${shards} shards, ${merged} merged, ${rolledBack} rolled back, ${compared} comparisons, ` +
-    `${served} of ${served + withoutMajority} keys with a majority, ` +
-    `${transactions} transactions, ${marks.size} marks, ` +
+    `${describeKeys(counts)}, ${transactions} transactions, ${marks.size} marks, ` +
     `${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`
   );
 }
@@ -186,7 +198,7 @@ async function runInChildren(): Promise<number> {
     const rest = values.minutes === undefined ? changeArguments : [...changeArguments, '--minutes', values.minutes];
     const switches = (['first', 'trace'] as const).filter((name) => values[name]).map((name) => `--${name}`);
     const child = startChild([...share, '--jobs', '1', ...rest, ...switches]);
-    child.on('message', (marks) => noteMarks(marks as string[]));
+    child.on('message', (report) => noteSeed(report as SeedReport));
     children.push(child);
     const code = await endOf(child);
     if (code !== 0 && values.first) for (const other of children) if (other.exitCode === null) other.kill();
@@ -242,8 +254,8 @@ async function run(): Promise<number> {
   const planted = values.mutant === undefined || process.env['SKERRY_SIM_MUTANT'] === values.mutant;
   const hasFlags = v8Flags.every((flag) => process.execArgv.includes(flag));
   const code = await (planted && ((jobs === 1 && hasFlags) || values.seed !== undefined) ? runHere() : runInChildren());
-  // A child has sent its marks to its parent.
-  if (process.send === undefined) printMarks();
+  // A child has sent its reports to its parent.
+  if (process.send === undefined) printSummary();
   return code;
 }
 

@@ -43,6 +43,11 @@ export class LifecycleOracle {
     return [...this.#latest.values()].filter((shard) => shard.keyspaceId === keyspaceId);
   }
 
+  listLiveShards(keyspaceId: number): Shard[] {
+    const shards = this.listDescriptors(keyspaceId);
+    return shards.filter((shard) => findOwner(shards, shard.startKey) === shard);
+  }
+
   /** Returns the violation that an event reveals, or null. */
   observe({ storeId, shardId, shard, quarantine }: ReplicaEvent): SafetyError | null {
     if (quarantine === undefined) return shard === undefined ? null : this.#observeDescriptor(shard);

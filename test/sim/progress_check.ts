@@ -4,8 +4,9 @@ import { toError } from '../../src/base/thrown.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { Partitioning, type Replica, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { encodeKey, inRange, keyAfter, rangesOverlap } from '../../src/model/encoded_key.js';
+import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Machine } from '../../src/testing/machines/machine.js';
-import { sameEpoch, toConfState } from '../../store/shard/descriptor.js';
+import { getEpoch, sameEpoch, toConfState } from '../../store/shard/descriptor.js';
 import { describeShard, type SimCluster } from './cluster.js';
 import { createSource, pick } from './draws.js';
 import { findOwner, type LifecycleOracle } from './lifecycle_oracle.js';
@@ -35,10 +36,13 @@ interface Probe {
  *
  * A voter counts if its store is up, even if the replica lags, is empty or does not exist yet. Only an
  * injected disk fault disqualifies it. Placement keeps its majority, because a new client needs routes.
+ *
+ * One known limit is exempt, and counted apart (docs/known_issues.md): a store that has missed a split cannot
+ * serve the new half while the parent has no majority, because it may hold the parent's last copy.
  */
 export class ProgressCheck {
-  /** The number of keys that were served while servers were down, and of those that had no majority. */
-  readonly counts = { served: 0, withoutMajority: 0 };
+  /** The number of keys that were served while servers were down, and of those that were exempt. */
+  readonly counts = { served: 0, withoutMajority: 0, blockedByParent: 0 };
   readonly #cluster: SimCluster;
   readonly #plan: Plan;
   readonly #workload: Workload;
@@ -61,7 +65,7 @@ export class ProgressCheck {
     const probes = this.#listProbes(client);
     for (let draw = 0; draw < serverDrawsMax; draw++) {
       this.#down = this.#chooseServers();
-      if (2 * probes.filter(({ key }) => this.#mustBeServed(this.#encode(key))).length > probes.length) break;
+      if (2 * probes.filter(({ key }) => this.#findExemption(key) === null).length > probes.length) break;
     }
     for (const machine of this.#down) this.#takeDown(machine);
     await this.#awaitProbes(client, probes, observe);
@@ -125,20 +129,19 @@ export class ProgressCheck {
       observe();
       isWaiting = false;
       for (const [probe, sinceMs] of pending) {
-        if (!this.#mustBeServed(this.#encode(probe.key))) pending.set(probe, clock.nowMs);
+        if (this.#findExemption(probe.key) !== null) pending.set(probe, clock.nowMs);
         else if (clock.nowMs - sinceMs < progressMs) isWaiting = true;
         else throw new LivenessError(this.#describeFailure(probe));
       }
     }
-    this.counts.withoutMajority += pending.size;
+    for (const { key } of pending.keys()) this.counts[must(this.#findExemption(key), 'an exemption')]++;
   }
 
   #listProbes(client: SimClient): Probe[] {
     const probes = this.#workload
       .keys()
       .map((key): Probe => ({ key: Buffer.from(key), access: (skerry) => this.#workload.touch(client, skerry, key) }));
-    const shards = this.#history.listDescriptors(this.#cluster.keyspaceId);
-    for (const shard of shards.filter((one) => findOwner(shards, one.startKey) === one)) {
+    for (const shard of this.#history.listLiveShards(this.#cluster.keyspaceId)) {
       if (probes.some(({ key }) => this.#contains(shard, key))) continue;
       const key = this.#findKeyIn(shard);
       const access = async (skerry: SkerryClient): Promise<void> => {
@@ -160,7 +163,13 @@ export class ProgressCheck {
     throw new Error(`no key hashes into shard ${shard.shardId}`);
   }
 
-  #mustBeServed(key: Buffer): boolean {
+  #findExemption(key: Buffer): 'withoutMajority' | 'blockedByParent' | null {
+    const needed = this.#listNeededShards(this.#encode(key));
+    if (!needed.every((shard) => hasMajority(shard, this.#listAvailable(shard)))) return 'withoutMajority';
+    return needed.every((shard) => this.#canCommit(shard, [])) ? null : 'blockedByParent';
+  }
+
+  #listNeededShards(key: Buffer): Shard[] {
     const { keyspaceId } = this.#cluster;
     const shards = this.#history.listDescriptors(keyspaceId);
     const reachable = this.#cluster
@@ -175,24 +184,37 @@ export class ProgressCheck {
         ({ shardId, epoch }) => shardId === merge?.into?.shardId && sameEpoch(epoch, merge.into.epoch),
       ),
     );
-    return [...owners, ...targets].every((shard) => this.#hasMajority(shard));
+    return [...owners, ...targets];
   }
 
-  #hasMajority(shard: Shard): boolean {
-    const { voters, votersOutgoing } = toConfState(shard);
-    const available = shard.replicas.filter((replica) => this.#isAvailable(shard, replica));
-    const isMajorityOf = (ids: readonly number[]): boolean =>
-      2 * available.filter(({ replicaId }) => ids.includes(replicaId)).length > ids.length;
-    return isMajorityOf(voters) && (votersOutgoing.length === 0 || isMajorityOf(votersOutgoing));
+  /** Shards that only wait for each other are not exempt, so those in `waiting` block nothing. */
+  #canCommit(shard: Shard, waiting: readonly number[]): boolean {
+    if (waiting.includes(shard.shardId)) return true;
+    const isUnblocked = (replica: Replica): boolean =>
+      this.#listParents(shard, replica).every((parent) => this.#canCommit(parent, [...waiting, shard.shardId]));
+    return hasMajority(shard, this.#listAvailable(shard).filter(isUnblocked));
   }
 
-  #isAvailable({ keyspaceId, startKey, endKey }: Shard, { storeId, replicaId }: Replica): boolean {
+  /** Returns the live shards whose outdated members still hold keys of an empty replica on its store. */
+  #listParents(shard: Shard, { storeId }: Replica): Shard[] {
+    const replicas = this.#cluster.stores.find((one) => one.storeId === storeId)?.store?.replicas;
+    if (replicas === undefined || replicas.machine(shard.shardId)?.phase === 'normal') return [];
+    return this.#history.listLiveShards(shard.keyspaceId).filter((parent) => {
+      const held = replicas.machine(parent.shardId);
+      if (held?.phase !== 'normal' || replicaOn(parent, storeId)?.replicaId !== held.replicaId) return false;
+      return overlap(held.shard, shard) && getEpoch(held.shard).version < getEpoch(shard).version;
+    });
+  }
+
+  #listAvailable(shard: Shard): Replica[] {
+    return shard.replicas.filter((replica) => this.#isAvailable(shard, replica));
+  }
+
+  #isAvailable(shard: Shard, { storeId, replicaId }: Replica): boolean {
     const machine = this.#cluster.stores.find((one) => one.storeId === storeId);
     if (machine === undefined || this.#down.has(machine) || this.#history.lostReplicaIds.has(replicaId)) return false;
     // The store's copy of these keys may have been corrupted before a split gave them to this shard.
-    return ![...(machine.store?.replicas.quarantined() ?? [])].some(
-      ({ shard }) => shard.keyspaceId === keyspaceId && rangesOverlap(shard.startKey, shard.endKey, startKey, endKey),
-    );
+    return ![...(machine.store?.replicas.quarantined() ?? [])].some((one) => overlap(one.shard, shard));
   }
 
   #describeFailure({ key }: Probe): string {
@@ -212,4 +234,15 @@ export class ProgressCheck {
   #encode(key: Buffer): Buffer {
     return encodeKey(this.#plan.isOrdered ? Partitioning.RANGE : Partitioning.HASH, key);
   }
+}
+
+function hasMajority(shard: Shard, available: readonly Replica[]): boolean {
+  const { voters, votersOutgoing } = toConfState(shard);
+  const isMajorityOf = (ids: readonly number[]): boolean =>
+    2 * available.filter(({ replicaId }) => ids.includes(replicaId)).length > ids.length;
+  return isMajorityOf(voters) && (votersOutgoing.length === 0 || isMajorityOf(votersOutgoing));
+}
+
+function overlap(a: Shard, b: Shard): boolean {
+  return a.keyspaceId === b.keyspaceId && rangesOverlap(a.startKey, a.endKey, b.startKey, b.endKey);
 }

@@ -93,6 +93,7 @@ export interface Counts {
   /** The keys that were served in the progress checks, and those that were exempt. */
   readonly served: number;
   readonly withoutMajority: number;
+  readonly blockedByParent: number;
   /** Pairs of replicas found equal at one applied index. */
   readonly compared: number;
   /** The number of committed multi-key transactions. */
