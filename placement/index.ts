@@ -114,12 +114,11 @@
  * 1. The dead stores must be disconnected. They first become tombstones in the log, so that their messages
  *    are ignored from then on. The administrator is responsible for confirming that they are no longer
  *    running.
- * 2. All other stores must report their replicas. This identifies the surviving replica with the most
- *    up-to-date log, which has every committed entry that still exists (Raft §5.4.1, with "all survivors" in
- *    place of "a majority").
- * 3. One replica per shard is chosen, and the choice is committed to the placement log before its store is
- *    notified. Two stores are therefore never chosen for one shard, and a new leader can resume from the
- *    records.
+ * 2. All other stores must report their replicas. This identifies, for each key, the shard that still has a
+ *    majority, or else the surviving replica with the latest version and the most up-to-date log (Raft
+ *    §5.4.1, with "all survivors" in place of "a majority").
+ * 3. The choices are committed to the placement log before their stores are notified. Two stores are
+ *    therefore never chosen for one key, and a new leader can resume from the records.
  * 4. The epoch and the term are increased by one million, which is more than the dead replicas can have
  *    advanced unobserved. Old reports, routes and replicas are then stale everywhere.
  * 5. Normal repair takes over: the checkers add the missing replicas, and the rest of the old group is

@@ -193,7 +193,7 @@ export class LeaderWork {
     // they differ from those of earlier leaders.
     const newId = (): number => 2 ** 51 + Math.floor(runtime.random() * 2 ** 51);
     this.surveys = new ReplicaSurveys({ send, newId, onResponse: options.notifyWaiters });
-    this.recovery = new RecoveryDriver({ state, nowMs: () => this.view.nowMs, send, newId });
+    this.recovery = new RecoveryDriver({ state, nowMs: () => this.view.nowMs, send, newId, save });
     this.scrubber = new Scrubber({
       view: this.view,
       logger,

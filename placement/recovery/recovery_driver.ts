@@ -1,41 +1,76 @@
-import type { TypedError } from '../../src/model/wire_errors.js';
+import { recoveryOutdatedReason, serverIsBusy, type TypedError } from '../../src/model/wire_errors.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { recoveriesPerTickMax, commandResendMs } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
-import type { RecoveryRecord } from '../state/state_records.js';
+import type { PlacementCommand } from '../state/commands.js';
+import { toKeySpan } from '../state/hex_spans.js';
+import type { RangeRecovery, RecoveryRecord } from '../state/state_records.js';
+import { TypedFailure } from '../typed_failure.js';
+import { isWhole, listParts, mustWaitFor } from './range_records.js';
 
 export interface RecoveryDriverOptions {
   readonly state: () => ClusterState;
   readonly nowMs: () => number;
   readonly send: (storeId: number, command: StoreCommand) => void;
   readonly newId: () => number;
+  /** Proposes a command without waiting for it. */
+  readonly save: (command: PlacementCommand) => void;
 }
 
-interface Sent {
-  commandId: number;
-  atMs: number;
+interface Order {
+  readonly storeId: number;
+  readonly command: NonNullable<StoreCommand['command']>;
+}
+
+interface Progress {
+  /** The commands of the last attempt, by id. */
+  readonly sent: Map<number, Order>;
+  readonly discardedIds: Set<number>;
+  /** The stores that have no replica of the shard to renew. */
+  readonly absentStoreIds: Set<number>;
+  sentAtMs: number;
+  isOutdated: boolean;
   lastError: string;
 }
 
 /**
- * Sends ForceReplica commands that make each chosen replica the only voter of its shard, and resends them
- * until the shard's descriptor shows the result. All inputs are in the replicated state, so a new placement
- * leader continues the work.
+ * Carries out the recorded steps of recoveries, and resends each command until its result shows. All commands
+ * can be repeated, and their inputs are in the replicated state, so a new leader continues the work.
+ *
+ *   restart:  wait for older replicas ─▶ discard displaced shards ─▶ RestartReplica ─▶ end
+ *   renewal:  wait for older replicas ─▶ RenewShard ─▶ discard displaced shards ─▶ end
+ *
+ * A restart discards first, so that no key is served twice. A renewal discards last, because only its success
+ * proves that the shard was not merely behind. A step also ends if it can never succeed, and the next plan
+ * then covers its keys. Below cluster version 12, the only step is ForceReplica.
  */
 export class RecoveryDriver {
   readonly #options: RecoveryDriverOptions;
-  readonly #sent = new Map<number, Sent>();
+  readonly #progress = new Map<RecoveryRecord, Progress>();
   /** Where the last tick stopped, so that rejected recoveries do not starve the others. */
   #cursor: IterableIterator<RecoveryRecord> | null = null;
+  #isApplying = false;
 
   constructor(options: RecoveryDriverOptions) {
     this.#options = options;
   }
 
+  /** Applies one plan at a time, because each must see the choices of the previous one. */
+  async runExclusively<T>(apply: () => Promise<T>): Promise<T> {
+    if (this.#isApplying) throw new TypedFailure(serverIsBusy('placement.surveys', commandResendMs));
+    this.#isApplying = true;
+    try {
+      return await apply();
+    } finally {
+      this.#isApplying = false;
+    }
+  }
+
   tick(): void {
-    const { state, nowMs, send, newId } = this.#options;
-    const { recoveries } = state();
-    for (const shardId of this.#sent.keys()) if (recoveries.get(shardId) === undefined) this.#sent.delete(shardId);
+    const { recoveries } = this.#options.state();
+    for (const record of this.#progress.keys())
+      if (recoveries.get(record.shardId) !== record) this.#progress.delete(record);
+    const partial = [...recoveries.all()].filter(({ range }) => range !== undefined && !isWhole(range));
     this.#cursor ??= recoveries.all();
     for (let left = recoveriesPerTickMax; left > 0; left--) {
       const next = this.#cursor.next();
@@ -43,23 +78,95 @@ export class RecoveryDriver {
         this.#cursor = null;
         return;
       }
-      const { shardId, replicaId, storeId, epoch, term } = next.value;
-      const before = this.#sent.get(shardId);
-      if (before !== undefined && nowMs() - before.atMs < commandResendMs) continue;
-      const commandId = newId();
-      this.#sent.set(shardId, { commandId, atMs: nowMs(), lastError: before?.lastError ?? '' });
-      const value = { shardId, replicaId, epoch: { ...epoch }, term };
-      send(storeId, { commandId, command: { $case: 'forceReplica', value } });
+      const progress = this.#getProgress(next.value);
+      const earlier = partial.find((other) => mustWaitFor(next.value, other));
+      if (earlier === undefined) this.#advance(next.value, progress);
+      else progress.lastError = `the recovery of shard ${earlier.shardId}`;
     }
   }
 
   commandResult(commandId: number, error: TypedError | undefined): void {
-    if (error === undefined) return;
-    for (const sent of this.#sent.values()) if (sent.commandId === commandId) sent.lastError = error.message;
+    for (const progress of this.#progress.values()) {
+      const order = progress.sent.get(commandId);
+      if (order === undefined) continue;
+      if (error === undefined) {
+        if (order.command.$case === 'discardReplica') progress.discardedIds.add(order.command.value.replicaId);
+        return;
+      }
+      const { detail, message } = error;
+      progress.lastError = message;
+      progress.isOutdated ||= detail?.$case === 'failedPrecondition' && detail.value.reason === recoveryOutdatedReason;
+      if (detail?.$case === 'shardNotFound') progress.absentStoreIds.add(order.storeId);
+    }
   }
 
-  /** Returns the last error from the shard's store, or an empty string if there is none. */
+  /** Returns what the recovery of a shard waits for, or an empty string if that is unknown. */
   getLastError(shardId: number): string {
-    return this.#sent.get(shardId)?.lastError ?? '';
+    const record = this.#options.state().recoveries.get(shardId);
+    return record === undefined ? '' : this.#getProgress(record).lastError;
+  }
+
+  #getProgress(record: RecoveryRecord): Progress {
+    const progress = this.#progress.get(record) ?? {
+      sent: new Map(),
+      discardedIds: new Set(),
+      absentStoreIds: new Set(),
+      sentAtMs: -Infinity,
+      isOutdated: false,
+      lastError: '',
+    };
+    this.#progress.set(record, progress);
+    return progress;
+  }
+
+  #advance(record: RecoveryRecord, progress: Progress): void {
+    const { nowMs, send, newId, save } = this.#options;
+    if (nowMs() - progress.sentAtMs < commandResendMs) return;
+    progress.sentAtMs = nowMs();
+    progress.sent.clear();
+    const { shardId, replicaId, storeId, epoch, term, range } = record;
+    const orders: Order[] =
+      range === undefined
+        ? [{ storeId, command: { $case: 'forceReplica', value: { shardId, replicaId, epoch, term } } }]
+        : this.#listOrders(record, range, progress);
+    if (orders.length === 0) save({ kind: 'endRecovery', shardId, version: epoch.version });
+    for (const order of orders) {
+      const commandId = newId();
+      progress.sent.set(commandId, order);
+      send(order.storeId, { commandId, command: order.command });
+    }
+  }
+
+  /** Returns the next commands of a step, or none if it is over. */
+  #listOrders(record: RecoveryRecord, range: RangeRecovery, progress: Progress): Order[] {
+    const state = this.#options.state();
+    const { shardId, epoch, term } = record;
+    const { action, from, keyspaceId, parts } = range;
+    const keyspace = state.keyspaces.get(keyspaceId);
+    if (keyspace === undefined || progress.isOutdated) return [];
+    const discards = range.discards
+      .filter(({ storeId, replicaId }) => !progress.discardedIds.has(replicaId) && !state.wasRemoved(storeId))
+      .map(({ storeId, ...value }): Order => ({ storeId, command: { $case: 'discardReplica', value } }));
+    const reported = parts.map((part) => state.shards.at(keyspaceId, toKeySpan(part).startKey));
+    if (reported.every((shard) => shard !== undefined && shard.epoch.version >= epoch.version)) return discards;
+
+    if (action.kind === 'renew') {
+      const { startsTimeline } = action;
+      const value = { shardId, version: from.epoch.version, newEpoch: epoch, marks: parts[0]?.marks, startsTimeline };
+      // Placement may reject the reports of this shard, and then does not know its leader.
+      const recorded = state.shards.get(shardId)?.replicas.map(({ storeId }) => storeId) ?? [];
+      return [...new Set([...action.storeIds, ...recorded])]
+        .filter((storeId) => !progress.absentStoreIds.has(storeId) && !state.wasRemoved(storeId))
+        .map((storeId) => ({ storeId, command: { $case: 'renewShard', value } }));
+    }
+    if (state.wasRemoved(record.storeId)) return [];
+    if (discards.length > 0) return discards;
+    const value = {
+      ...from,
+      parts: listParts(record, range, keyspace.partitioning),
+      term,
+      isDisplaced: action.isDisplaced,
+    };
+    return [{ storeId: record.storeId, command: { $case: 'restartReplica', value } }];
   }
 }

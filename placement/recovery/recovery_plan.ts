@@ -1,6 +1,5 @@
 import { appendTo } from '../../src/base/maps.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
 import { recoveryTermIncrement } from '../../src/base/limits.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -11,10 +10,12 @@ import {
   type ShardRecord,
   toShardRecord,
 } from '../state/state_records.js';
+import { hasMajority, newestLogFirst, type SurvivingReplica } from './shard_groups.js';
 
 /**
- * Plans an unsafe recovery (`skerry recover`, INV-47). The plan lists the shards that lost a majority of
- * their voters with the dead stores, and the replica from which each is restored.
+ * Plans an unsafe recovery below cluster version 12, where stores can restart a shard only with the range
+ * that it has (INV-47). From that version on, range_plan.ts takes its place. The plan lists the shards that
+ * lost a majority of their voters with the dead stores, and the replica from which each is restored.
  *
  * The plan chooses the surviving replica with the most up-to-date log, by the term and index of its last
  * entry. That replica would win an election among the survivors (Raft §5.4.1), and has every committed entry
@@ -39,12 +40,6 @@ export interface RecoveryInput {
   readonly hasLiveLeader: (shardId: number) => boolean;
   /** The last term and index that a leader of the shard reported for itself, or 0 if none has reported. */
   readonly lastKnown: (shardId: number) => { readonly term: number; readonly index: number };
-}
-
-/** A replica on a surviving store. */
-export interface SurvivingReplica {
-  readonly storeId: number;
-  readonly replica: SurveyedReplica;
 }
 
 export interface ShardRecovery {
@@ -126,7 +121,7 @@ function planShard(
   const isSurviving = (r: Shard['replicas'][number]): boolean =>
     !deadStoreIds.has(r.storeId) && !unusable.has(r.replicaId) && state.stores.get(r.storeId)?.state !== 'tombstone';
   if (hasMajority(latest, isSurviving)) return null;
-  const best = [...usable].sort(newestFirst)[0];
+  const best = [...usable].sort(newestLogFirst)[0];
   const unrecoverableShard = (reason: string): Unrecoverable => ({ shardId, keyspaceId: latest.keyspaceId, reason });
   const shard = best?.replica.shard === undefined ? null : toShardRecord(best.replica.shard);
   if (best === undefined || shard === null) return unrecoverableShard('no usable replica is left');
@@ -176,33 +171,6 @@ function findLatestDescriptor(
     if (shard !== null && (latest === null || epochIsNewer(shard.epoch, latest.epoch))) latest = shard;
   }
   return latest;
-}
-
-/** In a joint configuration, both halves need a majority. */
-function hasMajority({ replicas }: ShardRecord, isSurviving: (r: Shard['replicas'][number]) => boolean): boolean {
-  const { VOTER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
-  const halves = [
-    [VOTER, INCOMING_VOTER],
-    [VOTER, OUTGOING_VOTER, DEMOTING_VOTER],
-  ] as const;
-  return halves.every((roles) => {
-    const voters = replicas.filter((r) => roles.some((role) => role === r.role));
-    return voters.length === 0 || 2 * voters.filter(isSurviving).length > voters.length;
-  });
-}
-
-/**
- * Sorts by the last log entry, newest first. Ties go to the lowest replica id, except that an outgoing voter
- * comes last: if its log already contains its removal, it cannot restore the shard.
- */
-function newestFirst({ replica: a }: SurvivingReplica, { replica: b }: SurvivingReplica): number {
-  const byLastEntry = b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
-  return byLastEntry || Number(isLeaving(a)) - Number(isLeaving(b)) || a.replicaId - b.replicaId;
-}
-
-function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
-  const role = shard?.replicas.find((replica) => replica.replicaId === replicaId)?.role;
-  return role === ReplicaRole.OUTGOING_VOTER;
 }
 
 /** Returns the id of another shard whose range would overlap this one after the recovery, or null. */

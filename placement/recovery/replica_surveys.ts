@@ -1,6 +1,6 @@
-import type { ReplicaSurvey, StoreCommand } from '../../src/gen/skerry/v1/placement.js';
+import type { ReplicaSurvey, StoreCommand, SurveyReplicas } from '../../src/gen/skerry/v1/placement.js';
 import { surveysMax } from '../limits.js';
-import type { SurvivingReplica } from './recovery_plan.js';
+import type { SurvivingReplica } from './shard_groups.js';
 
 /** A request to several stores to report their replicas, and the responses so far. */
 export interface Survey {
@@ -17,7 +17,7 @@ export interface ReplicaSurveysOptions {
   readonly onResponse: () => void;
 }
 
-/** Collects the stores' reports on their replicas of shards that may have lost their quorum. */
+/** Collects the stores' reports on their replicas, from which a recovery is planned. */
 export class ReplicaSurveys {
   readonly #options: ReplicaSurveysOptions;
   readonly #running = new Map<number, Survey>();
@@ -27,12 +27,12 @@ export class ReplicaSurveys {
   }
 
   /** Starts a survey, which the caller must end(). Returns null if too many are running. */
-  begin(storeIds: readonly number[], deadStoreIds: readonly number[]): Survey | null {
+  begin(storeIds: readonly number[], deadStoreIds: readonly number[], full?: SurveyReplicas['full']): Survey | null {
     if (this.#running.size >= surveysMax) return null;
     const surveyId = this.#options.newId();
     const survey: Survey = { surveyId, replicas: [], missing: new Set(storeIds) };
     this.#running.set(surveyId, survey);
-    const value = { surveyId, deadStoreIds: [...deadStoreIds] };
+    const value = { surveyId, deadStoreIds: [...deadStoreIds], full };
     for (const storeId of storeIds) {
       this.#options.send(storeId, { commandId: surveyId, command: { $case: 'surveyReplicas', value } });
     }

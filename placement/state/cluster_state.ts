@@ -33,7 +33,7 @@ import type {
   StoredStoreState,
   StoreRecord,
 } from './state_records.js';
-import { defaultKeyspaceName, epochIsNewer, mayChooseAgain, toShardRecord } from './state_records.js';
+import { defaultKeyspaceName, epochIsNewer, isCompletedBy, mayChooseAgain, toShardRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
 import { ShardTable } from './shard_table.js';
 import { skipAccessCounters, skipCounters } from './skipped_ids.js';
@@ -158,6 +158,10 @@ export class ClusterState {
       scrubResults.filter((result) => this.#recordScrubResult(result)).length,
     buryStores: ({ storeIds }) => this.#tombstoneStores(storeIds),
     recoverShards: ({ shards }) => this.#recoverShards(shards),
+    endRecovery: ({ shardId, version }) => {
+      if (this.recoveries.get(shardId)?.epoch.version === version) this.#endRecovery(shardId);
+      return 0;
+    },
     setMetadata: (command) => this.#setMetadata(command),
     deleteMetadata: (command) => this.#deleteMetadata(command),
     changeAccess: (command) => this.#changeAccess(command),
@@ -369,7 +373,7 @@ export class ClusterState {
       this.clusterVersion.active >= lifecycleVersion ? this.#putByVersion(shard) : this.#putByList(shard);
     if (!isStored) return false;
     const recovery = this.recoveries.get(shard.shardId);
-    if (recovery !== undefined && shard.epoch.confVer >= recovery.epoch.confVer) this.#endRecovery(shard.shardId);
+    if (recovery !== undefined && isCompletedBy(recovery, shard)) this.#endRecovery(shard.shardId);
     // Keep the counter above all reported ids, so that no id is allocated twice (INV-43).
     if (highest >= this.#meta.nextId) this.#setMeta({ nextId: highest + 1 });
     return true;
@@ -438,8 +442,10 @@ export class ClusterState {
 
   /** An earlier choice is kept as long as its store is in the cluster (INV-47). */
   #recoverShards(records: readonly RecoveryRecord[]): number {
-    const requested = records.filter(({ shardId, replicaId, epoch }) => {
+    const requested = records.filter(({ shardId, replicaId, epoch, range }) => {
       const before = this.recoveries.get(shardId);
+      // A renewal chooses no replica, so anything may replace it.
+      if (range !== undefined && before?.range?.action.kind !== 'restart') return true;
       const isChosen =
         before !== undefined &&
         this.stores.get(before.storeId)?.state !== 'tombstone' &&

@@ -139,6 +139,8 @@ export type PlacementCommand =
    * as its store is in the cluster. Result: the number of choices accepted.
    */
   | { readonly kind: 'recoverShards'; readonly shards: readonly RecoveryRecord[] }
+  /** Deletes the record of a recovery by key range, if it has this version. From lifecycleVersion. */
+  | { readonly kind: 'endRecovery'; readonly shardId: number; readonly version: number }
   /**
    * Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. Result: its new version.
    */

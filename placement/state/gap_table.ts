@@ -38,6 +38,14 @@ export class GapTable extends RecordTable<KeyspaceGaps> {
     return Math.max(0, ...around.map(({ version }) => version));
   }
 
+  /** Whether some keys of a descriptor are in a gap with a higher version. */
+  hasLaterGap(descriptor: ShardRecord): boolean {
+    const { start, end } = toHexSpan(descriptor);
+    return (this.get(descriptor.keyspaceId)?.gaps ?? []).some(
+      (gap) => gap.version > descriptor.epoch.version && isBeforeEnd(gap.start, end) && isBeforeEnd(start, gap.end),
+    );
+  }
+
   /**
    * Keeps a descriptor's version for those of its keys for which the table shows no version as high, and ends
    * the older gaps in its range. Returns whether the row must be written.

@@ -1,6 +1,6 @@
 import type { SessionKind } from '../../src/access/session_owner.js';
 import type { ClusterVersion } from '../../src/model/cluster_version.js';
-import type { Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { BoundMarks, Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { IdRange } from './id_ranges.js';
 import type { RangeRules } from '../../src/model/range_policy.js';
@@ -112,6 +112,27 @@ export interface RecoveryRecord {
   /** The shard's epoch after the recovery. */
   readonly epoch: Epoch;
   readonly term: number;
+  /** Present from lifecycleVersion. The ids above are then those of the first part. */
+  readonly range?: RangeRecovery;
+}
+
+/** One step of a recovery by key range (recovery/range_plan.ts). Its span is that of the chosen replica. */
+export interface RangeRecovery extends KeyspaceSpan {
+  readonly action:
+    | { readonly kind: 'restart'; readonly isDisplaced: boolean }
+    | { readonly kind: 'renew'; readonly startsTimeline: boolean; readonly storeIds: readonly number[] };
+  /** The chosen replica before the recovery. */
+  readonly from: { readonly shardId: number; readonly replicaId: number; readonly epoch: Epoch };
+  /** The resulting shards, in key order. */
+  readonly parts: readonly RecoveredPart[];
+  /** The replicas of displaced shards that overlap the parts. */
+  readonly discards: readonly { readonly storeId: number; readonly shardId: number; readonly replicaId: number }[];
+}
+
+export interface RecoveredPart extends HexSpan {
+  readonly shardId: number;
+  readonly replicaId: number;
+  readonly marks: BoundMarks;
 }
 
 /** The author of an access change, and how the author authenticated. */
@@ -181,6 +202,12 @@ export function epochIsNewer(a: Epoch, b: Epoch): boolean {
 /** Whether the chosen replica may be chosen again: it has seen a split or a merge since (INV-47). */
 export function mayChooseAgain(chosen: RecoveryRecord, replicaId: number, version: number): boolean {
   return replicaId === chosen.replicaId && version > chosen.epoch.version;
+}
+
+/** Whether a reported descriptor completes a recovery. The driver ends those that have further steps. */
+export function isCompletedBy({ epoch, range }: RecoveryRecord, shard: ShardRecord): boolean {
+  if (range === undefined) return shard.epoch.confVer >= epoch.confVer;
+  return range.parts.length === 1 && range.discards.length === 0 && shard.epoch.version >= epoch.version;
 }
 
 /** Copies a descriptor so that it shares no memory with its frame. Returns null if it has no epoch. */

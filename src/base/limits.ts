@@ -55,7 +55,7 @@ export const hashShardsDefault = 16;
 export const expireInMsMax = 100 * 366 * 24 * 60 * 60 * 1000;
 /** The latest time at which an entry may expire, in milliseconds since the Unix epoch: the year 2200. */
 export const expiresAtMsMax = 7_258_118_400_000;
-/** Added to a recovered shard's term and confVer. The lost replicas cannot have advanced this far. */
+/** Added to a recovered shard's term and epoch. The lost replicas cannot have advanced this far. */
 export const recoveryTermIncrement: number = 1_000_000;
 /** The shortest and the longest retention of a keyspace's history, in milliseconds. */
 export const retainMsMin = 1_000;

@@ -180,3 +180,6 @@ export function storeNotFound(storeId: number): TypedError {
 export function operatorNotFound(operatorId: number): TypedError {
   return typed('operatorNotFound', { operatorId }, `no running operator ${operatorId}`);
 }
+
+/** The reason with which a store rejects a step of a recovery that can never succeed any more. */
+export const recoveryOutdatedReason = 'RECOVERY_OUTDATED';

@@ -44,7 +44,7 @@ import { shardTimeAhead } from '../kv/time_checks.js';
 
 /** The components that execute the longer commands. */
 interface CommandHelpers {
-  readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force'>;
+  readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force' | 'restart' | 'renew' | 'discard'>;
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
   readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace' | 'applyVerdicts'>;
@@ -84,13 +84,19 @@ export class CommandExecutor {
         await this.#helpers.staleReplicas.applyVerdicts(command.value);
         return null;
       case 'surveyReplicas':
-        this.#helpers.surveyed(this.#helpers.recovery.survey(command.value.surveyId, command.value.deadStoreIds));
+        this.#helpers.surveyed(await this.#helpers.recovery.survey(command.value));
         return null;
       case 'repairTime':
         await this.#helpers.timeRepair.run(command.value);
         return null;
       case 'forceReplica':
         return this.#helpers.recovery.force(command.value);
+      case 'restartReplica':
+        return this.#helpers.recovery.restart(command.value);
+      case 'renewShard':
+        return this.#helpers.recovery.renew(command.value);
+      case 'discardReplica':
+        return this.#helpers.recovery.discard(command.value);
       default:
         return this.#executeAsLeader(command);
     }

@@ -254,9 +254,11 @@ export class PlacementSession {
     const { commandId } = command;
     logger.debug({ commandId, kind: command.command?.$case }, 'command from placement');
     executor.execute(command).then((error) => {
-      if (error === null) return;
-      logger.info({ commandId, kind: command.command?.$case, error: error.message }, 'a placement command failed');
-      this.#results.push({ commandId, error });
+      const kind = command.command?.$case;
+      if (error !== null) logger.info({ commandId, kind, error: error.message }, 'a placement command failed');
+      // Reports show the success of all other commands.
+      else if (kind !== 'discardReplica') return;
+      this.#results.push({ commandId, error: error ?? undefined });
       this.#scheduleFlush();
     }, fatal);
   }

@@ -75,8 +75,11 @@ export class Merges implements MergeHost<ShardStateMachine> {
       return isPreparedFor(machine, source, into) ? 'ownPass' : 'never';
     }
     if (local.kind === 'quarantined') return 'never';
-    this.#replicas.group(source.shardId)?.learnCommit(into.index, into.term);
-    return 'later';
+    const group = this.#replicas.group(source.shardId);
+    if (group === undefined) return 'later';
+    group.learnCommit(into.index, into.term);
+    // A restore can take PrepareMerge from a log that had it, and a merged shard has no leader to resend it.
+    return machine.phase === 'installing' || group.status().commit >= into.index ? 'later' : 'never';
   }
 
   takeSource(source: Shard, into: MergingInto): ShardStateMachine {

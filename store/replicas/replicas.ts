@@ -224,6 +224,11 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     }
   }
 
+  /** Whether a replica has rows, but no state machine yet, like the new half of a split. */
+  get hasReserved(): boolean {
+    return [...this.#entries.present.values()].some(({ kind }) => kind === 'reserved');
+  }
+
   get quarantinedCount(): number {
     return [...this.impaired()].length;
   }

@@ -61,6 +61,11 @@ export class Tombstones {
     return this.#byShard.get(shardId);
   }
 
+  /** Yields each tombstone with the id of its shard. */
+  entries(): IterableIterator<[number, Tombstone]> {
+    return this.#byShard.entries();
+  }
+
   /** Registers a tombstone that is durable, and whose replica has no Raft log any more. */
   add(shardId: number, replicaId: number, keyspaceId: number): void {
     this.#putLast(shardId, { kind: 'tombstone', replicaId, keyspaceId, isQueried: false });

@@ -7,7 +7,7 @@ import { markNewTimeline } from '../mirror/shard_mirror.js';
 import { getEpoch } from './descriptor.js';
 import type { ShardState } from './shard_state.js';
 
-interface TimelineTarget {
+export interface TimelineTarget {
   readonly shard: Shard;
   readonly state: ShardState;
   readonly applied: { readonly index: number; readonly term: number };

@@ -1,3 +1,4 @@
+import { recoveryTermIncrement } from '../../src/base/limits.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { getMarks, isPastEpoch, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
@@ -172,6 +173,8 @@ export function isMergeAborted(source: Shard, evidence: Shard): boolean {
 function listProvesAbort(evidence: Shard, source: Shard): boolean {
   const into = source.merge?.into;
   if (into === undefined || (into.isTargetLeft !== undefined && evidence.merge?.marks !== undefined)) return false;
+  // A recovery raises the version by this much, and empties the list.
+  if (getEpoch(evidence).version >= (into.epoch?.version ?? 0) + recoveryTermIncrement) return false;
   const merged = mergedShards(evidence);
   const lists = (id: number): boolean => merged.some(({ shardId }) => shardId === id);
   const isComplete = merged.length < mergedShardsMax || (merged[0]?.version ?? 0) < mergeVersion(source, into);

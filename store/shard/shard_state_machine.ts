@@ -28,6 +28,7 @@ import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
 import { applyTimeline } from './apply_timeline.js';
+import { applyRenewal } from './apply_renewal.js';
 import { applyRepair, findRepair, isRepair } from './apply_repair.js';
 import { applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './row_changes.js';
@@ -414,6 +415,11 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         return this.#changeTo(forbidMerge(this.#current, command.value.epoch));
       case 'rollbackMerge':
         return this.#changeTo(rollbackMerge(this.#current, command.value.epoch));
+      case 'renew': {
+        const outcome = this.#changeTo(applyRenewal(this, command.value, ctx.stamp));
+        this.#host.historyChanged(this.shardId);
+        return outcome;
+      }
       case 'expireSessions':
       case 'ageEvictions':
         // The sessions of a merging shard must not change, because stores absorb it at different positions.

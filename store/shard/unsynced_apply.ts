@@ -25,6 +25,7 @@ function isSelfContained(adminCommand: Buffer): boolean {
     case 'commitMerge':
     case 'forbidMerge':
     case 'rollbackMerge':
+    case 'renew':
     case 'repairTime':
       return false;
   }

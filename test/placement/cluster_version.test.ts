@@ -1,6 +1,7 @@
 import t from 'tap';
 import { versionCheckMs } from '../../placement/limits.js';
 import { must } from '../../src/base/assert.js';
+import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { supportedVersions, versionHoldKey } from '../../src/model/cluster_version.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { MembersService } from '../../src/gen/skerry/v1/members.js';
@@ -158,4 +159,20 @@ t.test('keyspace limits are rejected until their cluster version is active', asy
   t.equal(reasonOf((await set()).error), 'failedPrecondition VERSION_TOO_LOW');
   await release();
   assertMatch(t, await set(), { error: undefined, status: { storageBytes: 1_000 } });
+});
+
+t.test('a recovery uses only the commands of older stores until the version has risen', async (t) => {
+  const { cluster, group } = await heldCluster();
+  for (const name of ['a', 'b', 'c']) await cluster.addStore(name);
+  await cluster.createKeyspace('orders');
+  t.equal(reasonOf((await cluster.call(RecoverService.plan, {})).error), 'invalidArgument NO_STORES');
+  const deadStoreIds = [2, 3];
+  for (const storeId of deadStoreIds) cluster.store(storeId).disconnect();
+  cluster.store(1).send({ noLongerLed: [...cluster.world.shards.keys()] });
+  await group.clock.advance(30_000);
+  const { planId, confirmation } = await cluster.call(RecoverService.plan, { deadStoreIds });
+  const applied = await cluster.call(RecoverService.apply, { deadStoreIds, planId, confirmation, wait: true });
+  assertMatch(t, applied, { error: undefined, shards: 4, underWay: 0 });
+  const kinds = new Set(cluster.store(1).commands.map(({ command }) => command?.$case));
+  t.strictSame([kinds.has('forceReplica'), kinds.has('restartReplica')], [true, false]);
 });

@@ -83,6 +83,9 @@ const focuses = {
     },
   },
   locks: { plan: { lockers: 4, stores: 3, shards: 1, clockDrift: 0 }, rates: { heal: 0.02 } },
+  /** These two lose acknowledged writes on purpose, so they have their own runs and checks (recovery/). */
+  loss: { plan: {}, rates: {} },
+  restore: { plan: {}, rates: {} },
 } satisfies Record<string, Focus>;
 
 export type FocusName = keyof typeof focuses | ProfileName;

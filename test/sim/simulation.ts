@@ -24,6 +24,8 @@ import { observeReplicas, type ReplicaEvent } from './replica_events.js';
 import { ExpiringKeys } from './expiring.js';
 import { RangeRules } from './range_rules.js';
 import { RaftOracle } from './raft_oracle.js';
+import { toOutcome } from './recovery/disaster_outcome.js';
+import { simulateDisaster } from './recovery/disaster_run.js';
 import { SimClock } from './sim_clock.js';
 import { checkCover, ShardOracle } from './shard_oracle.js';
 import type { FailureKind } from './verdict.js';
@@ -43,6 +45,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   plan.ts               derives the cluster's shape and the mix of faults from the seed
  *   focus.ts              narrows the clients and faults to one subject on request
  *   lifecycle/            the focuses on splits, merges and moves, with faults after the steps of replicas
+ *   recovery/             the focuses on unsafe recovery, after lost stores or a restore of all machines
  *   src/testing/machines  the network, and machines with a disk and a process
  *   faults.ts             injects faults and admin commands: moves, drains, splits, merges, transfers
  *   clock_faults.ts       skews wall clocks and checks that the cluster time stays correct
@@ -135,6 +138,8 @@ const convergenceMs = 90_000;
 const shardCheckSteps = 10;
 
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
+  if (options.focus === 'loss' || options.focus === 'restore')
+    return toOutcome(seed, await simulateDisaster(options.focus, seed));
   const restoreProduct = applyInstruments(focusedPlanOf(seed, options).age);
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;

@@ -1,7 +1,8 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { RecoveryDriver } from '../../placement/recovery/recovery_driver.js';
-import { type SurvivingReplica, planRecovery, type RecoveryPlan } from '../../placement/recovery/recovery_plan.js';
+import type { SurvivingReplica } from '../../placement/recovery/shard_groups.js';
+import { planRecovery, type RecoveryPlan } from '../../placement/recovery/recovery_plan.js';
 import { ReplicaSurveys } from '../../placement/recovery/replica_surveys.js';
 import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';
@@ -70,6 +71,7 @@ function recoveryOf(world: StoreWorld, driver: PlannerDriver): RecoveryDriver {
     nowMs: () => driver.view.nowMs,
     send: (storeId, { command }) => world.placement.command(storeId, must(command, 'a command')),
     newId: () => ++nextId,
+    save: (command) => driver.state.apply(command),
   });
 }
 

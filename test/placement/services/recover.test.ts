@@ -6,6 +6,7 @@ import type { RecoverPlanResponse } from '../../../src/gen/skerry/v1/recover.js'
 import { RecoverService } from '../../../src/gen/skerry/v1/recover.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf } from '../support/scripted_cluster.js';
+import { failedPrecondition, recoveryOutdatedReason } from '../../../src/model/wire_errors.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 
 /** Three stores with four shards on all of them. */
@@ -28,7 +29,8 @@ function plan(cluster: ScriptedCluster, deadStoreIds: number[]): Promise<Recover
 
 t.test('dead stores must be known and disconnected, and all other stores must be connected', async (t) => {
   const cluster = await fourShards();
-  t.equal(reasonOf((await plan(cluster, [])).error), 'invalidArgument NO_STORES');
+  t.strictSame((await plan(cluster, [])).shards, []);
+  t.equal((await plan(cluster, [])).error, undefined, 'a plan needs no dead store');
   t.equal(reasonOf((await plan(cluster, [9])).error), 'storeNotFound');
   t.equal(reasonOf((await plan(cluster, [1])).error), 'failedPrecondition STORE_ALIVE');
   cluster.store(2).disconnect();
@@ -73,7 +75,7 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
 t.test('a recovery that its store rejects is listed with the reason, and is retried until it succeeds', async (t) => {
   const cluster = await fourShards();
   const left = cluster.store(1);
-  left.ignored.add('forceReplica');
+  left.ignored.add('restartReplica');
   loseTwo(cluster);
   await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
   const { planId, confirmation } = await plan(cluster, [2, 3]);
@@ -81,7 +83,7 @@ t.test('a recovery that its store rejects is listed with the reason, and is retr
   assertMatch(t, await cluster.call(RecoverService.apply, request), { shards: 4, underWay: 4 });
   const status = () => cluster.call(RecoverService.status, {});
   t.equal((await status()).shards.length, 4);
-  const orders = () => left.commands.filter((c) => c.command?.$case === 'forceReplica');
+  const orders = () => left.commands.filter((c) => c.command?.$case === 'restartReplica');
   await cluster.until('the store gets the command', () => orders().length >= 4);
   const commandId = orders()[0]?.commandId ?? 0;
   const error = {
@@ -92,7 +94,25 @@ t.test('a recovery that its store rejects is listed with the reason, and is retr
   await cluster.until('the reason is reported', async () =>
     (await status()).shards.some((s) => s.detail === 'not now'),
   );
-  left.ignored.delete('forceReplica');
+  left.ignored.delete('restartReplica');
   await cluster.until('the command is resent', async () => (await status()).shards.length === 0);
   t.pass();
+});
+
+t.test('a step that its store rejects permanently ends, and the next plan covers its shard', async (t) => {
+  const cluster = await fourShards();
+  const left = cluster.store(1);
+  left.ignored.add('restartReplica');
+  loseTwo(cluster);
+  await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
+  const { planId, confirmation } = await plan(cluster, [2, 3]);
+  await cluster.call(RecoverService.apply, { deadStoreIds: [2, 3], planId, confirmation });
+  t.strictSame((await plan(cluster, [])).shards, [], 'a choice is not made twice');
+  const findOrder = () => left.commands.findLast((c) => c.command?.$case === 'restartReplica');
+  await cluster.until('the store gets a command', () => findOrder() !== undefined);
+  left.send({
+    results: [{ commandId: findOrder()?.commandId ?? 0, error: failedPrecondition(recoveryOutdatedReason) }],
+  });
+  await cluster.until('the step ends', async () => (await cluster.call(RecoverService.status, {})).shards.length === 3);
+  t.equal((await plan(cluster, [])).shards.length, 1);
 });

@@ -162,6 +162,11 @@ export class ScriptedStore {
       case 'forceReplica':
         this.#forceSoleVoter(command.value);
         return;
+      case 'restartReplica':
+        for (const part of command.value.parts) this.lead(part, command.value.term + 1);
+        return;
+      case 'renewShard':
+      case 'discardReplica':
       case 'destroyReplica':
       case 'dropKeyspace':
       case 'repairTime':

@@ -18,7 +18,7 @@ import {
   TimelineCommand,
   TimelineSpan,
 } from './history.js';
-import { Epoch, Replica, Shard } from './meta.js';
+import { BoundMarks, Epoch, Replica, Shard } from './meta.js';
 import { MirrorCommand, ShardMirror } from './mirror.js';
 
 export const protobufPackage = 'skerry.v1';
@@ -616,8 +616,20 @@ export interface AdminCommand {
     /** Cluster version 9. */
     | { $case: 'timeline'; value: TimelineCommand } //
     /** Cluster version 10. */
-    | { $case: 'ageEvictions'; value: AgeEvictionsCommand }
+    | { $case: 'ageEvictions'; value: AgeEvictionsCommand } //
+    /** Cluster version 12. */
+    | { $case: 'renew'; value: RenewCommand }
     | undefined;
+}
+
+/** RenewCommand raises the epoch of a shard during a recovery, and ends its prepared merge, if it has one. */
+export interface RenewCommand {
+  /** The command applies only at this version. */
+  version: number;
+  newEpoch: Epoch | undefined;
+  marks: BoundMarks | undefined;
+  /** The id of a new timeline, or 0. */
+  timelineId: number;
 }
 
 /** ExpireSessionsCommand drops the sessions of idle clients. It needs cluster version 3. */
@@ -5009,6 +5021,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'ageEvictions':
         AgeEvictionsCommand.encode(message.command.value, writer.uint32(114).fork()).join();
         break;
+      case 'renew':
+        RenewCommand.encode(message.command.value, writer.uint32(122).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5122,6 +5137,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'ageEvictions', value: AgeEvictionsCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.command = { $case: 'renew', value: RenewCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5212,7 +5235,106 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         }
         break;
       }
+      case 'renew': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'renew', value: RenewCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseRenewCommand(): RenewCommand {
+  return { version: 0, newEpoch: undefined, marks: undefined, timelineId: 0 };
+}
+
+export const RenewCommand: MessageFns<RenewCommand> = {
+  encode(message: RenewCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.version !== 0) {
+      writer.uint32(8).uint64(message.version);
+    }
+    if (message.newEpoch !== undefined) {
+      Epoch.encode(message.newEpoch, writer.uint32(18).fork()).join();
+    }
+    if (message.marks !== undefined) {
+      BoundMarks.encode(message.marks, writer.uint32(26).fork()).join();
+    }
+    if (message.timelineId !== 0) {
+      writer.uint32(32).uint64(message.timelineId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.version = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.newEpoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.marks = BoundMarks.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.timelineId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewCommand>): RenewCommand {
+    return RenewCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewCommand>): RenewCommand {
+    const message = createBaseRenewCommand();
+    message.version = object.version ?? 0;
+    message.newEpoch =
+      object.newEpoch !== undefined && object.newEpoch !== null ? Epoch.fromPartial(object.newEpoch) : undefined;
+    message.marks =
+      object.marks !== undefined && object.marks !== null ? BoundMarks.fromPartial(object.marks) : undefined;
+    message.timelineId = object.timelineId ?? 0;
     return message;
   },
 };

@@ -17,6 +17,7 @@ import { RangeDeleteRecord, StoreActivity } from './activity.js';
 import { Error } from './error.js';
 import { MemberList } from './members.js';
 import {
+  BoundMarks,
   ClusterVersion,
   Epoch,
   Keyspace,
@@ -321,6 +322,10 @@ export interface SurveyedReplica {
   appliedIndex: number;
   /** True if the replica is corrupt or awaits its first snapshot, so that nothing can be recovered from it. */
   unusable: boolean;
+  /** True if the replica is unusable only until it has installed a snapshot. Only in a full survey. */
+  isWaiting?: boolean | undefined;
+  /** True if the replica leads, and has applied an entry of its term. Only in a full survey. */
+  isServing?: boolean | undefined;
 }
 
 /** ReplicaChecksum is what a replica computed for a ChecksumCommand. */
@@ -437,6 +442,55 @@ export interface CancelMerge {
 export interface SurveyReplicas {
   surveyId: number;
   deadStoreIds: number[];
+  /** Cluster version 12. */
+  full?: FullSurvey | undefined;
+}
+
+/** FullSurvey requests all replicas of a store, and its tombstones as unusable replicas. */
+export interface FullSurvey {
+  /** These replicas first treat their whole logs as committed, and apply them. */
+  commitReplicaIds: number[];
+}
+
+/**
+ * RestartReplica turns a replica into shards of which this store has the only member. It fails with
+ * RECOVERY_OUTDATED if the replica is gone or has left the epoch.
+ */
+export interface RestartReplica {
+  shardId: number;
+  replicaId: number;
+  epoch: Epoch | undefined;
+  /**
+   * The new shards, in key order. The replica's other keys are deleted. Only a shard with the replica's start
+   * key may keep its id.
+   */
+  parts: Shard[];
+  /** Higher than any term that a replica of the shard can have reached. */
+  term: number;
+  /** True if another shard has taken keys of this one, so that even a replica with a leader must restart. */
+  isDisplaced: boolean;
+}
+
+/**
+ * RenewShard makes the leader propose a RenewCommand. Other replicas ignore it. It fails with
+ * RECOVERY_OUTDATED if the shard has left the version.
+ */
+export interface RenewShard {
+  shardId: number;
+  version: number;
+  newEpoch: Epoch | undefined;
+  marks: BoundMarks | undefined;
+  /** True if the keys had a later history that is lost. */
+  startsTimeline: boolean;
+}
+
+/**
+ * DiscardReplica destroys a replica of a shard whose keys a recovery gives to others. Unlike other commands,
+ * it has a result even if it succeeds.
+ */
+export interface DiscardReplica {
+  shardId: number;
+  replicaId: number;
 }
 
 /**
@@ -502,7 +556,13 @@ export interface StoreCommand {
     | { $case: 'cancelMerge'; value: CancelMerge }
     | { $case: 'dropKeyspace'; value: DropKeyspace }
     | { $case: 'repairTime'; value: RepairTime }
-    | { $case: 'replicaVerdicts'; value: ReplicaVerdicts }
+    | { $case: 'replicaVerdicts'; value: ReplicaVerdicts } //
+    /** Cluster version 12. */
+    | { $case: 'restartReplica'; value: RestartReplica } //
+    /** Cluster version 12. */
+    | { $case: 'renewShard'; value: RenewShard } //
+    /** Cluster version 12. */
+    | { $case: 'discardReplica'; value: DiscardReplica }
     | undefined;
 }
 
@@ -3181,6 +3241,8 @@ function createBaseSurveyedReplica(): SurveyedReplica {
     commitIndex: 0,
     appliedIndex: 0,
     unusable: false,
+    isWaiting: undefined,
+    isServing: undefined,
   };
 }
 
@@ -3209,6 +3271,12 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     }
     if (message.unusable !== false) {
       writer.uint32(64).bool(message.unusable);
+    }
+    if (message.isWaiting !== undefined) {
+      writer.uint32(72).bool(message.isWaiting);
+    }
+    if (message.isServing !== undefined) {
+      writer.uint32(80).bool(message.isServing);
     }
     return writer;
   },
@@ -3290,6 +3358,22 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
             message.unusable = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isWaiting = reader.bool();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isServing = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3315,6 +3399,8 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     message.commitIndex = object.commitIndex ?? 0;
     message.appliedIndex = object.appliedIndex ?? 0;
     message.unusable = object.unusable ?? false;
+    message.isWaiting = object.isWaiting ?? undefined;
+    message.isServing = object.isServing ?? undefined;
     return message;
   },
 };
@@ -4320,7 +4406,7 @@ export const CancelMerge: MessageFns<CancelMerge> = {
 };
 
 function createBaseSurveyReplicas(): SurveyReplicas {
-  return { surveyId: 0, deadStoreIds: [] };
+  return { surveyId: 0, deadStoreIds: [], full: undefined };
 }
 
 export const SurveyReplicas: MessageFns<SurveyReplicas> = {
@@ -4334,6 +4420,9 @@ export const SurveyReplicas: MessageFns<SurveyReplicas> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.full !== undefined) {
+      FullSurvey.encode(message.full, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -4377,6 +4466,14 @@ export const SurveyReplicas: MessageFns<SurveyReplicas> = {
 
             break;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.full = FullSurvey.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4396,6 +4493,363 @@ export const SurveyReplicas: MessageFns<SurveyReplicas> = {
     const message = createBaseSurveyReplicas();
     message.surveyId = object.surveyId ?? 0;
     message.deadStoreIds = object.deadStoreIds?.map((e) => e) || [];
+    message.full = object.full !== undefined && object.full !== null ? FullSurvey.fromPartial(object.full) : undefined;
+    return message;
+  },
+};
+
+function createBaseFullSurvey(): FullSurvey {
+  return { commitReplicaIds: [] };
+}
+
+export const FullSurvey: MessageFns<FullSurvey> = {
+  encode(message: FullSurvey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.commitReplicaIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.commitReplicaIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FullSurvey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFullSurvey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.commitReplicaIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.commitReplicaIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FullSurvey>): FullSurvey {
+    return FullSurvey.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FullSurvey>): FullSurvey {
+    const message = createBaseFullSurvey();
+    message.commitReplicaIds = object.commitReplicaIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRestartReplica(): RestartReplica {
+  return { shardId: 0, replicaId: 0, epoch: undefined, parts: [], term: 0, isDisplaced: false };
+}
+
+export const RestartReplica: MessageFns<RestartReplica> = {
+  encode(message: RestartReplica, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint64(message.shardId);
+    }
+    if (message.replicaId !== 0) {
+      writer.uint32(16).uint64(message.replicaId);
+    }
+    if (message.epoch !== undefined) {
+      Epoch.encode(message.epoch, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.parts) {
+      Shard.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.term !== 0) {
+      writer.uint32(40).uint64(message.term);
+    }
+    if (message.isDisplaced !== false) {
+      writer.uint32(48).bool(message.isDisplaced);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestartReplica {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestartReplica();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.epoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.parts.push(Shard.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.term = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isDisplaced = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestartReplica>): RestartReplica {
+    return RestartReplica.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestartReplica>): RestartReplica {
+    const message = createBaseRestartReplica();
+    message.shardId = object.shardId ?? 0;
+    message.replicaId = object.replicaId ?? 0;
+    message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
+    message.parts = object.parts?.map((e) => Shard.fromPartial(e)) || [];
+    message.term = object.term ?? 0;
+    message.isDisplaced = object.isDisplaced ?? false;
+    return message;
+  },
+};
+
+function createBaseRenewShard(): RenewShard {
+  return { shardId: 0, version: 0, newEpoch: undefined, marks: undefined, startsTimeline: false };
+}
+
+export const RenewShard: MessageFns<RenewShard> = {
+  encode(message: RenewShard, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint64(message.shardId);
+    }
+    if (message.version !== 0) {
+      writer.uint32(16).uint64(message.version);
+    }
+    if (message.newEpoch !== undefined) {
+      Epoch.encode(message.newEpoch, writer.uint32(26).fork()).join();
+    }
+    if (message.marks !== undefined) {
+      BoundMarks.encode(message.marks, writer.uint32(34).fork()).join();
+    }
+    if (message.startsTimeline !== false) {
+      writer.uint32(40).bool(message.startsTimeline);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewShard {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewShard();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.version = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.newEpoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.marks = BoundMarks.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.startsTimeline = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewShard>): RenewShard {
+    return RenewShard.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewShard>): RenewShard {
+    const message = createBaseRenewShard();
+    message.shardId = object.shardId ?? 0;
+    message.version = object.version ?? 0;
+    message.newEpoch =
+      object.newEpoch !== undefined && object.newEpoch !== null ? Epoch.fromPartial(object.newEpoch) : undefined;
+    message.marks =
+      object.marks !== undefined && object.marks !== null ? BoundMarks.fromPartial(object.marks) : undefined;
+    message.startsTimeline = object.startsTimeline ?? false;
+    return message;
+  },
+};
+
+function createBaseDiscardReplica(): DiscardReplica {
+  return { shardId: 0, replicaId: 0 };
+}
+
+export const DiscardReplica: MessageFns<DiscardReplica> = {
+  encode(message: DiscardReplica, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint64(message.shardId);
+    }
+    if (message.replicaId !== 0) {
+      writer.uint32(16).uint64(message.replicaId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiscardReplica {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiscardReplica();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiscardReplica>): DiscardReplica {
+    return DiscardReplica.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiscardReplica>): DiscardReplica {
+    const message = createBaseDiscardReplica();
+    message.shardId = object.shardId ?? 0;
+    message.replicaId = object.replicaId ?? 0;
     return message;
   },
 };
@@ -4846,6 +5300,15 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'replicaVerdicts':
         ReplicaVerdicts.encode(message.command.value, writer.uint32(114).fork()).join();
         break;
+      case 'restartReplica':
+        RestartReplica.encode(message.command.value, writer.uint32(122).fork()).join();
+        break;
+      case 'renewShard':
+        RenewShard.encode(message.command.value, writer.uint32(130).fork()).join();
+        break;
+      case 'discardReplica':
+        DiscardReplica.encode(message.command.value, writer.uint32(138).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4975,6 +5438,30 @@ export const StoreCommand: MessageFns<StoreCommand> = {
             message.command = { $case: 'replicaVerdicts', value: ReplicaVerdicts.decode(reader, reader.uint32()) };
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.command = { $case: 'restartReplica', value: RestartReplica.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.command = { $case: 'renewShard', value: RenewShard.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.command = { $case: 'discardReplica', value: DiscardReplica.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5069,6 +5556,24 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'replicaVerdicts': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'replicaVerdicts', value: ReplicaVerdicts.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'restartReplica': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'restartReplica', value: RestartReplica.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'renewShard': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'renewShard', value: RenewShard.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'discardReplica': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'discardReplica', value: DiscardReplica.fromPartial(object.command.value) };
         }
         break;
       }

@@ -32,16 +32,21 @@ export interface ShardRecovery {
   /** The number of voters, and of those that are left. */
   voters: number;
   votersLeft: number;
+  /** What happens to the shard, if it is not simply restarted with all of its keys. */
+  detail?: string | undefined;
+  /** True if the shard has its majority, and keeps all of its replicas and writes. */
+  keepsReplicas?: boolean | undefined;
 }
 
 /** UnrecoverableShard cannot be brought back by this plan. */
 export interface UnrecoverableShard {
+  /** 0 for keys that are in no known shard. */
   shardId: number;
   keyspaceId: number;
   reason: string;
 }
 
-/** RecoverPlanRequest names the stores that are permanently lost. */
+/** RecoverPlanRequest names the stores that are permanently lost. From cluster version 12, there may be none. */
 export interface RecoverPlanRequest {
   clusterId: number;
   deadStoreIds: number[];
@@ -108,6 +113,8 @@ function createBaseShardRecovery(): ShardRecovery {
     epoch: undefined,
     voters: 0,
     votersLeft: 0,
+    detail: undefined,
+    keepsReplicas: undefined,
   };
 }
 
@@ -145,6 +152,12 @@ export const ShardRecovery: MessageFns<ShardRecovery> = {
     }
     if (message.votersLeft !== 0) {
       writer.uint32(88).uint32(message.votersLeft);
+    }
+    if (message.detail !== undefined) {
+      writer.uint32(98).string(message.detail);
+    }
+    if (message.keepsReplicas !== undefined) {
+      writer.uint32(104).bool(message.keepsReplicas);
     }
     return writer;
   },
@@ -250,6 +263,22 @@ export const ShardRecovery: MessageFns<ShardRecovery> = {
             message.votersLeft = reader.uint32();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.keepsReplicas = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -278,6 +307,8 @@ export const ShardRecovery: MessageFns<ShardRecovery> = {
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
     message.voters = object.voters ?? 0;
     message.votersLeft = object.votersLeft ?? 0;
+    message.detail = object.detail ?? undefined;
+    message.keepsReplicas = object.keepsReplicas ?? undefined;
     return message;
   },
 };

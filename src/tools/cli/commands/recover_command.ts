@@ -22,14 +22,23 @@ function shardColumns(keyspaces: readonly Keyspace[]): readonly Column<ShardReco
 
 const recoveryColumns: readonly Column<ShardRecovery>[] = [
   { title: 'VOTERS LEFT', value: (r) => `${r.votersLeft}/${r.voters}` },
-  { title: 'KEEPS', value: (r) => `replica ${r.replicaId} on store ${r.storeId}` },
-  { title: 'LOG ENDS AT', value: (r) => `term ${r.lastTerm} index ${r.lastIndex}` },
   {
-    title: 'LOSES',
-    value: (r) =>
-      r.missingEntriesMin === 0 ? 'unknown' : `${plural(r.missingEntriesMin, 'entry', 'entries')} or more`,
+    title: 'KEEPS',
+    value: (r) => (r.keepsReplicas === true ? 'all replicas' : `replica ${r.replicaId} on store ${r.storeId}`),
   },
+  { title: 'LOG ENDS AT', value: (r) => `term ${r.lastTerm} index ${r.lastIndex}` },
+  { title: 'LOSES', value: describeLoss },
 ];
+
+const detailColumn: Column<ShardRecovery> = {
+  title: 'NOTE',
+  value: ({ detail = '' }) => (detail === '' ? '-' : detail),
+};
+
+function describeLoss({ keepsReplicas, missingEntriesMin }: ShardRecovery): string {
+  if (keepsReplicas === true) return 'none of its own';
+  return missingEntriesMin === 0 ? 'unknown' : `${plural(missingEntriesMin, 'entry', 'entries')} or more`;
+}
 
 const unrecoverableColumns: readonly Column<UnrecoverableShard>[] = [
   { title: 'NOT RECOVERED', value: (u) => u.reason },
@@ -43,18 +52,18 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
 ];
 
 function deadStoresOption<C extends Command>(command: C): C {
-  const help = `the permanently lost stores, such as 3,4; each by its ${storeNameHelp}`;
-  return command.requiredOption('--dead-stores <ids>', help, (text) => text.split(',').map(parseStoreName));
+  const help = `the permanently lost stores, if any, such as 3,4; each by its ${storeNameHelp}`;
+  return command.option('--dead-stores <ids>', help, (text) => text.split(',').map(parseStoreName));
 }
 
-function resolveStoreIds(admin: AdminClient, names: readonly StoreName[]): Promise<number[]> {
+function resolveStoreIds(admin: AdminClient, names: readonly StoreName[] = []): Promise<number[]> {
   return Promise.all(names.map((name) => resolveStoreId(admin, name)));
 }
 
 export function recoverCommand(): Command {
   const plan = deadStoresOption(adminCommand('plan'))
-    .description('show which shards lost their majority, and what can be recovered')
-    .run(async (admin, flags: { deadStores: StoreName[] }) => {
+    .description('show which keys are not served, and from which replicas they can be recovered')
+    .run(async (admin, flags: { deadStores?: StoreName[] }) => {
       const deadStores = await resolveStoreIds(admin, flags.deadStores);
       const found = await admin.planRecovery(deadStores);
       if (wantsJson()) {
@@ -62,16 +71,20 @@ export function recoverCommand(): Command {
         return;
       }
       const columns = shardColumns(await admin.listKeyspaces());
-      await printRows(found.shards, [...columns, ...recoveryColumns]);
+      const notes = found.shards.some(({ detail = '' }) => detail !== '') ? [detailColumn] : [];
+      await printRows(found.shards, [...columns, ...recoveryColumns, ...notes]);
       if (found.unrecoverable.length > 0) await printRows(found.unrecoverable, [...columns, ...unrecoverableColumns]);
       message(
         `plan ${found.planId}: recovers ${plural(found.shards.length, 'shard')}, ` +
           `cannot recover ${found.unrecoverable.length}`,
       );
-      message(
-        'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',
-      );
-      const repeatedFlags = `--dead-stores ${deadStores.join(',')} --plan ${found.planId}`;
+      const hasDeadStores = deadStores.length > 0;
+      if (!hasDeadStores && found.shards.length === 0) return;
+      const warning = hasDeadStores
+        ? 'writes that only the dead stores have will be lost, and these stores can never rejoin'
+        : 'writes that the kept replicas lack will be lost';
+      message(`${warning}; to apply the plan:`);
+      const repeatedFlags = `${hasDeadStores ? `--dead-stores ${deadStores.join(',')} ` : ''}--plan ${found.planId}`;
       message(`  skerry recover apply ${repeatedFlags} --confirm "${found.confirmation}"`);
     });
   const apply = deadStoresOption(adminCommand('apply'))
@@ -79,7 +92,7 @@ export function recoverCommand(): Command {
     .requiredOption('--plan <id>', 'id of the plan, as `recover plan` printed it')
     .requiredOption('--confirm <text>', 'the sentence that `recover plan` asks for')
     .option('--wait', 'wait until every shard of the plan has a leader')
-    .run(async (admin, flags: { deadStores: StoreName[]; plan: string; confirm: string; wait?: boolean }) => {
+    .run(async (admin, flags: { deadStores?: StoreName[]; plan: string; confirm: string; wait?: boolean }) => {
       const { plan: planId, confirm, wait = false } = flags;
       const deadStores = await resolveStoreIds(admin, flags.deadStores);
       const { shards, underWay } = await admin.applyRecovery(deadStores, planId, confirm, wait);

@@ -1,0 +1,107 @@
+import { isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
+import type { ShardRecord } from '../state/state_records.js';
+import { joinSpans, KeySegments } from './key_segments.js';
+import type { SurveyedGroup } from './shard_groups.js';
+
+interface Segment extends HexSpan {
+  /** Every known descriptor with these keys. */
+  readonly descriptors: ShardRecord[];
+  /** The groups that have these keys now, as far as their replicas know. */
+  readonly groups: SurveyedGroup[];
+  isTaken: boolean;
+}
+
+/**
+ * Decides which groups with a majority keep their keys, and hands out the remaining keys of a keyspace. Such
+ * a group is displaced in only two cases:
+ *
+ * - It is the frozen source of a committed merge, and a later replica of its keys survives.
+ * - A restore has forked the history, and it contradicts a serving group. A serving group wins against one
+ *   that does not serve, because it may have accepted writes since. Otherwise the later version wins.
+ */
+export class KeyOwners {
+  readonly #segments: KeySegments<Segment>;
+  readonly #groups: ReadonlyMap<number, SurveyedGroup>;
+  readonly #owners = new Set<SurveyedGroup>();
+
+  /** `reserved` has the keys for which an earlier plan has chosen a replica. */
+  constructor(groups: readonly SurveyedGroup[], reserved: readonly HexSpan[]) {
+    this.#groups = new Map(groups.map((group) => [group.shard.shardId, group]));
+    const descriptors = groups.flatMap((group) => group.descriptors);
+    const spans = [...descriptors.map(toHexSpan), ...reserved];
+    this.#segments = new KeySegments<Segment>(spans, ({ start, end }) => ({
+      start,
+      end,
+      descriptors: [],
+      groups: [],
+      isTaken: false,
+    }));
+    for (const shard of descriptors)
+      for (const one of this.#segments.within(toHexSpan(shard))) one.descriptors.push(shard);
+    for (const group of groups) for (const one of this.#segments.within(toHexSpan(group.shard))) one.groups.push(group);
+
+    const serving = groups.filter((group) => group.status === 'serving' && !this.#wasAbsorbed(group.shard));
+    for (const group of serving.sort((a, b) => b.shard.epoch.version - a.shard.epoch.version)) {
+      if (this.#listServingRivals(group).length === 0) this.#owners.add(group);
+    }
+    for (const group of groups.filter(({ status }) => status === 'electing')) {
+      // A group that is older than its rivals may only have to apply its log.
+      const isLater = ({ shard }: SurveyedGroup): boolean => shard.epoch.version > group.shard.epoch.version;
+      if (this.#listServingRivals(group).every(isLater)) this.#owners.add(group);
+    }
+    for (const { shard } of this.#owners) this.take(toHexSpan(shard));
+    for (const span of reserved) this.take(span);
+  }
+
+  isOwner(group: SurveyedGroup): boolean {
+    return this.#owners.has(group);
+  }
+
+  isDisplaced(group: SurveyedGroup): boolean {
+    return group.status !== 'lost' && !this.isOwner(group);
+  }
+
+  /** Returns the parts of a span that were still free. */
+  take(span: HexSpan = wholeKeyspace): HexSpan[] {
+    const free = this.#segments.within(span).filter(({ isTaken }) => !isTaken);
+    for (const segment of free) segment.isTaken = true;
+    return joinSpans(free);
+  }
+
+  listGroups(span: HexSpan): SurveyedGroup[] {
+    return [...new Set(this.#segments.within(span).flatMap(({ groups }) => groups))];
+  }
+
+  listDescriptors(span: HexSpan): ShardRecord[] {
+    return this.#segments.within(span).flatMap(({ descriptors }) => descriptors);
+  }
+
+  /** Returns the groups with a majority that have the key just outside one bound of a span. */
+  listNeighbours(span: HexSpan, side: 'before' | 'after'): SurveyedGroup[] {
+    return this.#segments[side](span)?.groups.filter(({ status }) => status !== 'lost') ?? [];
+  }
+
+  /** Returns the target of a prepared merge, if it can still commit it. */
+  findOpenTarget({ merge }: ShardRecord): SurveyedGroup | undefined {
+    const target = this.#groups.get(merge?.into?.shardId ?? 0);
+    if (target === undefined || target.status === 'lost') return undefined;
+    return isPastEpoch(target.shard, merge?.into?.epoch) ? undefined : target;
+  }
+
+  /** Whether a frozen shard can never serve again, and another shard has a later copy of some of its keys. */
+  #wasAbsorbed(source: ShardRecord): boolean {
+    if (source.merge?.into === undefined || this.findOpenTarget(source) !== undefined) return false;
+    const span = toHexSpan(source);
+    const adjoining = [this.#segments.before(span), this.#segments.after(span)];
+    if (adjoining.some((segment) => segment?.descriptors.some((other) => provesAbort(other, source)))) return false;
+    return this.listGroups(span).some(
+      ({ shard, copies, status }) =>
+        shard.epoch.version > source.epoch.version && (copies.length > 0 || status !== 'lost'),
+    );
+  }
+
+  #listServingRivals({ shard }: SurveyedGroup): SurveyedGroup[] {
+    return this.listGroups(toHexSpan(shard)).filter((other) => other.status === 'serving' && this.isOwner(other));
+  }
+}

@@ -1,0 +1,286 @@
+import { must } from '../../src/base/assert.js';
+import { recoveryTermIncrement } from '../../src/base/limits.js';
+import { appendTo } from '../../src/base/maps.js';
+import type { BoundMarks } from '../../src/gen/skerry/v1/meta.js';
+import { getMarks, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { type HexSpan, toHexSpan } from '../state/hex_spans.js';
+import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from '../state/state_records.js';
+import { KeyOwners } from './key_owners.js';
+import { describeSpan, unassignedId } from './range_records.js';
+import type { RecoveryInput, RecoveryPlan, ShardRecovery, Unrecoverable } from './recovery_plan.js';
+import { type Copy, findGroups, type GroupFacts, newestLogFirst, type SurveyedGroup } from './shard_groups.js';
+
+/**
+ * Plans an unsafe recovery by key range (`skerry recover`, INV-47). The surviving replicas may be from before
+ * and after any split or merge, so the plan finds one owner for each key:
+ *
+ *   a shard with a majority                 ├── 7, v3 ──┤
+ *   surviving replicas          ├───────────── 1, v1 ─────────────┤
+ *                               ├ 4, v2 ┤
+ *   the result                  ├── 4 ──┼new┼──── 7 ────┼── new ──┤
+ *
+ * 1. A shard with a majority keeps its keys (key_owners.ts).
+ * 2. Every other key goes to the replica with the highest version, and then the most up-to-date log. That
+ *    replica is *restarted* alone, without a prepared merge, as one shard for each run of its keys.
+ * 3. A serving shard is *renewed* through its own log if a descriptor from a lost history contradicts it, or
+ *    if it waits for a merge that nothing will decide. It keeps its members and writes.
+ *
+ * Both steps give a version above all known ones, so placement drops the records that contradict the result,
+ * and the stores delete the replicas that were not chosen. A step could thus destroy the older replica that
+ * another step needs. Older replicas therefore get lower versions, and go first (recovery_driver.ts).
+ */
+export interface RangeFacts extends GroupFacts, Pick<RecoveryInput, 'lastKnown'> {
+  readonly keyspaces: readonly Pick<KeyspaceRecord, 'keyspaceId' | 'phase'>[];
+  /** The unfinished steps of earlier plans. */
+  readonly pending: readonly RecoveryRecord[];
+}
+
+export interface RangePlan extends RecoveryPlan {
+  /** The plan is final only when these replicas have applied their logs, which may split or merge them. */
+  readonly unappliedReplicaIds: readonly number[];
+}
+
+interface Step {
+  readonly group: SurveyedGroup;
+  readonly copy: Copy;
+  readonly action: RangeRecovery['action'];
+  readonly spans: readonly HexSpan[];
+  readonly keepsId: boolean;
+}
+
+export function planRanges(facts: RangeFacts): RangePlan {
+  const groups = new Map<number, SurveyedGroup[]>();
+  for (const group of findGroups(facts)) appendTo(groups, group.shard.keyspaceId, group);
+  const plans = facts.keyspaces
+    .filter(({ phase }) => phase !== 'planning')
+    .sort((a, b) => a.keyspaceId - b.keyspaceId)
+    .map((keyspace) => new KeyspacePlanner(facts, keyspace, groups.get(keyspace.keyspaceId) ?? []).plan());
+  return {
+    recoveries: plans.flatMap((plan) => plan.recoveries),
+    unrecoverable: plans.flatMap((plan) => plan.unrecoverable),
+    unappliedReplicaIds: plans.flatMap((plan) => plan.unappliedReplicaIds),
+  };
+}
+
+class KeyspacePlanner {
+  readonly #facts: RangeFacts;
+  readonly #keyspace: RangeFacts['keyspaces'][number];
+  readonly #groups: readonly SurveyedGroup[];
+  readonly #owners: KeyOwners;
+  /** The unfinished steps of earlier plans, by the shard that they produce. */
+  readonly #pending: ReadonlyMap<number, RecoveryRecord>;
+  /** The replicas that this plan or an earlier one restarts, and the ids of their shards. */
+  readonly #chosenReplicaIds = new Set<number>();
+  readonly #chosenShardIds = new Set<number>();
+  readonly #unrecoverable: Unrecoverable[] = [];
+
+  constructor(facts: RangeFacts, keyspace: RangeFacts['keyspaces'][number], groups: readonly SurveyedGroup[]) {
+    this.#facts = facts;
+    this.#keyspace = keyspace;
+    this.#groups = groups;
+    this.#pending = new Map(facts.pending.map((record) => [record.shardId, record]));
+    const reserved: HexSpan[] = [];
+    for (const { range, storeId } of facts.pending) {
+      if (range?.keyspaceId !== keyspace.keyspaceId || range.action.kind !== 'restart') continue;
+      // A choice is final while its store is in the cluster.
+      if (!facts.liveStoreIds.has(storeId)) continue;
+      reserved.push(...range.parts);
+      this.#chosenReplicaIds.add(range.from.replicaId);
+      this.#chosenShardIds.add(range.from.shardId);
+    }
+    this.#owners = new KeyOwners(groups, reserved);
+  }
+
+  plan(): RangePlan {
+    const restarts = this.#listCandidates().flatMap(({ group, copy }) => this.#planRestart(group, copy) ?? []);
+    const renewals = this.#groups.flatMap((group) => this.#planRenewal(group) ?? []);
+    for (const gap of this.#owners.take()) this.#reportGap(gap);
+    const known = [...this.#groups.flatMap(({ descriptors }) => descriptors), ...this.#facts.pending];
+    // Clients may know versions that only the dead stores had.
+    const version = known.reduce((max, { epoch }) => Math.max(max, epoch.version), 0) + recoveryTermIncrement;
+    return {
+      recoveries: [...restarts.reverse(), ...renewals].map((step, at) => this.#toRecovery(step, version + at)),
+      unrecoverable: this.#unrecoverable,
+      unappliedReplicaIds: restarts.flatMap(findUnapplied),
+    };
+  }
+
+  /** Returns the replicas that may be restarted, best first. */
+  #listCandidates(): Pick<Step, 'group' | 'copy'>[] {
+    // A ForceReplica from before the upgrade may still arrive.
+    const wasForced = ({ shard, replica }: Copy): number => {
+      const record = this.#pending.get(shard.shardId);
+      return Number(record?.replicaId === replica.replicaId && record.range === undefined);
+    };
+    return this.#groups
+      .filter((group) => !this.#owners.isOwner(group))
+      .flatMap((group) => group.copies.map((copy) => ({ group, copy })))
+      .sort(
+        ({ copy: a }, { copy: b }) =>
+          wasForced(b) - wasForced(a) ||
+          b.shard.epoch.version - a.shard.epoch.version ||
+          b.shard.shardId - a.shard.shardId ||
+          newestLogFirst(a, b),
+      );
+  }
+
+  #planRestart(group: SurveyedGroup, copy: Copy): Step | null {
+    const { shard, replica } = copy;
+    const isFirst = !this.#chosenShardIds.has(shard.shardId);
+    const isDisplaced = this.#owners.isDisplaced(group);
+    // Two replicas of a displaced shard could form its majority.
+    if (this.#chosenReplicaIds.has(replica.replicaId) || (isDisplaced && !isFirst)) return null;
+    const whole = toHexSpan(shard);
+    const spans = this.#owners.take(whole);
+    if (spans.length === 0) return null;
+    const target = this.#owners.findOpenTarget(shard);
+    if (target?.status === 'electing' && this.#owners.isOwner(target)) {
+      this.#giveUp(
+        shard.shardId,
+        `shard ${target.shard.shardId} may still absorb it: plan again when that has a leader`,
+      );
+      return null;
+    }
+    this.#chosenReplicaIds.add(replica.replicaId);
+    this.#chosenShardIds.add(shard.shardId);
+    const keepsId = isFirst && !isDisplaced && spans[0]?.start === whole.start;
+    return { group, copy, spans, keepsId, action: { kind: 'restart', isDisplaced } };
+  }
+
+  #planRenewal(group: SurveyedGroup): Step | null {
+    const { shard, status, copies } = group;
+    if (status !== 'serving' || !this.#owners.isOwner(group)) return null;
+    // Only the target's log may decide a merge that is still open (INV-46).
+    if (this.#owners.findOpenTarget(shard) !== undefined) return null;
+    const startsTimeline = this.#isContradicted(group);
+    if (!startsTimeline && !this.#isStuck(shard)) return null;
+    const copy = must(
+      copies.find((one) => one.shard === shard),
+      'a serving shard has the descriptor of a replica',
+    );
+    const action = { kind: 'renew', startsTimeline, storeIds: shard.replicas.map(({ storeId }) => storeId) } as const;
+    return { group, copy, action, spans: [toHexSpan(shard)], keepsId: true };
+  }
+
+  /** Whether there is a trace of a history of the shard's keys that its log does not continue. */
+  #isContradicted(group: SurveyedGroup): boolean {
+    const { shard, descriptors } = group;
+    const span = toHexSpan(shard);
+    const isRival = (other: SurveyedGroup): boolean =>
+      this.#owners.isDisplaced(other) && other.shard.merge?.into === undefined;
+    return (
+      this.#facts.isSuperseded(shard) ||
+      [...descriptors, ...this.#owners.listDescriptors(span)].some((other) => contradicts(other, shard)) ||
+      this.#owners.listGroups(span).some(isRival)
+    );
+  }
+
+  #isStuck(source: ShardRecord): boolean {
+    if (source.merge?.into === undefined) return false;
+    const neighbours = (['before', 'after'] as const).flatMap((side) =>
+      this.#owners.listNeighbours(toHexSpan(source), side),
+    );
+    return !neighbours.some((other) => this.#owners.isOwner(other) && provesAbort(other.shard, source));
+  }
+
+  #reportGap(gap: HexSpan): void {
+    const lost = this.#owners.listGroups(gap);
+    if (lost.length === 0) this.#giveUp(0, `no usable replica is left of ${describeSpan(gap)}`);
+    for (const { shard, voters, votersLeft } of lost) {
+      const isBeingCreated = this.#keyspace.phase === 'creating' && 2 * votersLeft > voters;
+      const { start, end } = toHexSpan(shard);
+      const isWhole = start >= gap.start && (gap.end === '' || (end !== '' && end <= gap.end));
+      if (!isBeingCreated)
+        this.#giveUp(shard.shardId, `no usable replica is left${isWhole ? '' : ` of ${describeSpan(gap)}`}`);
+    }
+  }
+
+  #giveUp(shardId: number, reason: string): void {
+    this.#unrecoverable.push({ shardId, keyspaceId: this.#keyspace.keyspaceId, reason });
+  }
+
+  #toRecovery({ group, copy, action, spans, keepsId }: Step, version: number): ShardRecovery {
+    const { shard, storeId } = copy;
+    const { shardId, keyspaceId, epoch } = shard;
+    const { replicaId, lastTerm, lastIndex, appliedIndex } = copy.replica;
+    const newIds = { shardId: unassignedId, replicaId: unassignedId };
+    const ids = keepsId ? { shardId, replicaId } : newIds;
+    const parts = spans.map((span, at) => ({
+      ...span,
+      ...(at === 0 ? ids : newIds),
+      marks: this.#mark(shard, span, version),
+    }));
+    const from = { shardId, replicaId, epoch };
+    const range = { keyspaceId, ...toHexSpan(shard), action, from, parts, discards: this.#listDiscards(spans) };
+
+    const known = this.#facts.lastKnown(shardId);
+    const before = this.#pending.get(shardId);
+    const isRestart = action.kind === 'restart';
+    const lastConfVer = Math.max(before?.epoch.confVer ?? 0, ...group.descriptors.map((one) => one.epoch.confVer));
+    const confVer = lastConfVer + (isRestart ? recoveryTermIncrement : 1);
+    const term = Math.max(known.term, before?.term ?? 0, group.term) + recoveryTermIncrement;
+    return {
+      record: { ...ids, storeId, epoch: { confVer, version }, term, range },
+      shard,
+      lastTerm,
+      lastIndex,
+      appliedIndex,
+      missingEntriesMin: isRestart ? Math.max(0, known.index - lastIndex) : 0,
+      voters: group.voters,
+      votersLeft: group.votersLeft,
+    };
+  }
+
+  /**
+   * An old mark lets a frozen neighbour roll back (provesAbort). The replica may have missed the commit
+   * of that merge, so its mark stays only if the neighbour has the last known version of its keys. Otherwise
+   * the new version proves nothing, and the plan itself renews or discards the neighbour.
+   */
+  #mark(shard: ShardRecord, span: HexSpan, version: number): BoundMarks {
+    const whole = toHexSpan(shard);
+    const { startMark, endMark } = getMarks(shard);
+    const mayRollBack = (side: 'before' | 'after'): boolean =>
+      this.#owners
+        .listNeighbours(span, side)
+        .every((other) => this.#owners.isOwner(other) && !this.#isContradicted(other));
+    return {
+      mergedAt: version,
+      startMark: span.start === whole.start && mayRollBack('before') ? startMark : version,
+      endMark: span.end === whole.end && mayRollBack('after') ? endMark : version,
+    };
+  }
+
+  /** A displaced shard can have a leader, so its stores would never find out that it is obsolete. */
+  #listDiscards(spans: readonly HexSpan[]): RangeRecovery['discards'] {
+    return [...new Set(spans.flatMap((span) => this.#owners.listGroups(span)))]
+      .filter((group) => this.#owners.isDisplaced(group))
+      .flatMap(({ copies }) => copies)
+      .filter(({ replica }) => !this.#chosenReplicaIds.has(replica.replicaId))
+      .map(({ storeId, shard, replica }) => ({ storeId, shardId: shard.shardId, replicaId: replica.replicaId }));
+  }
+}
+
+/** The best log goes first, because the tail of another may hold entries that a later leader replaced. */
+function findUnapplied({ group, copy }: Step): number[] {
+  if (group.status !== 'lost') return [];
+  const next = [...group.copies.slice(0, 1), copy].find(({ replica }) => replica.appliedIndex < replica.lastIndex);
+  return next === undefined ? [] : [next.replica.replicaId];
+}
+
+/** Whether a descriptor with the id or some keys of a shard is neither its current one nor an earlier one. */
+function contradicts(other: ShardRecord, shard: ShardRecord): boolean {
+  const ahead = other.epoch.version - shard.epoch.version;
+  if (other.shardId !== shard.shardId) return ahead >= 0;
+  if (ahead > 0 || other.epoch.confVer > shard.epoch.confVer) return true;
+  if (ahead < 0) return false;
+  if (!other.startKey.equals(shard.startKey) || !other.endKey.equals(shard.endKey)) return true;
+  if (other.merge?.into?.shardId !== shard.merge?.into?.shardId) return true;
+  return other.epoch.confVer === shard.epoch.confVer && printMembers(other) !== printMembers(shard);
+}
+
+function printMembers({ replicas }: ShardRecord): string {
+  return replicas
+    .map(({ replicaId, role }) => `${replicaId}:${role}`)
+    .sort()
+    .join();
+}

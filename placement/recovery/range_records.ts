@@ -1,0 +1,71 @@
+import { type Partitioning, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import { type HexSpan, isBeforeEnd, toKeySpan } from '../state/hex_spans.js';
+import type { RangeRecovery, RecoveryRecord } from '../state/state_records.js';
+
+/** Stands for the ids of a new shard and its replica until the plan is applied. */
+export const unassignedId = 0;
+
+export function countNewIds(records: readonly RecoveryRecord[]): number {
+  return (
+    2 * records.flatMap(({ range }) => range?.parts ?? []).filter(({ shardId }) => shardId === unassignedId).length
+  );
+}
+
+export function assignIds(records: readonly RecoveryRecord[], firstId: number): RecoveryRecord[] {
+  let nextId = firstId;
+  return records.map((record) => {
+    if (record.range === undefined) return record;
+    const parts = record.range.parts.map((part) =>
+      part.shardId === unassignedId ? { ...part, shardId: nextId++, replicaId: nextId++ } : part,
+    );
+    const { shardId, replicaId } = parts[0] ?? record;
+    return { ...record, shardId, replicaId, range: { ...record.range, parts } };
+  });
+}
+
+/** Returns the descriptors with which a replica restarts. */
+export function listParts(
+  { storeId, epoch }: RecoveryRecord,
+  range: RangeRecovery,
+  partitioning: Partitioning,
+): Shard[] {
+  return range.parts.map((part) => ({
+    shardId: part.shardId,
+    keyspaceId: range.keyspaceId,
+    partitioning,
+    ...toKeySpan(part),
+    epoch,
+    replicas: [{ replicaId: part.replicaId, storeId, role: ReplicaRole.VOTER }],
+    merge: { into: undefined, merged: [], marks: part.marks },
+  }));
+}
+
+/** Whether the chosen replica continues with its id and all of its keys. */
+export function isWhole({ parts, from, start, end }: RangeRecovery): boolean {
+  return parts.every((part) => part.shardId === from.shardId && part.start === start && part.end === end);
+}
+
+/** Whether the result of a step would make the replica that an earlier step restarts look obsolete. */
+export function mustWaitFor({ range, epoch, shardId }: RecoveryRecord, earlier: RecoveryRecord): boolean {
+  if (range === undefined || earlier.range?.keyspaceId !== range.keyspaceId) return false;
+  if (earlier.epoch.version >= epoch.version) return false;
+  const { from, start, end } = earlier.range;
+  return (
+    from.shardId === shardId || range.parts.some((part) => isBeforeEnd(part.start, end) && isBeforeEnd(start, part.end))
+  );
+}
+
+export function describeSpan({ start, end }: HexSpan): string {
+  return `the keys from ${start === '' ? 'the start' : `0x${start}`} to ${end === '' ? 'the end' : `0x${end}`}`;
+}
+
+/** Tells the administrator what a step does, unless it simply restarts a whole shard. */
+export function describeRecovery(range: RangeRecovery): string {
+  const { action, parts, discards } = range;
+  const clauses: string[] = [];
+  if (action.kind === 'renew')
+    clauses.push(action.startsTimeline ? 'replaces a lost history of its keys' : 'ends its merge');
+  else if (!isWhole(range)) clauses.push(`supplies ${parts.map(describeSpan).join(' and ')}`);
+  for (const shardId of new Set(discards.map((one) => one.shardId))) clauses.push(`deletes shard ${shardId}`);
+  return clauses.join('; ');
+}

@@ -1,0 +1,146 @@
+import { appendTo } from '../../src/base/maps.js';
+import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
+import { epochIsNewer, type ShardRecord, toShardRecord } from '../state/state_records.js';
+
+/** A replica on a surviving store. */
+export interface SurvivingReplica {
+  readonly storeId: number;
+  readonly replica: SurveyedReplica;
+}
+
+/** A surviving replica that has a range of keys. */
+export interface Copy extends SurvivingReplica {
+  readonly shard: ShardRecord;
+}
+
+/** What is left of the Raft group of one shard. */
+export interface SurveyedGroup {
+  /**
+   * - serving: it has a majority, and a leader that has applied the entries of all earlier terms.
+   * - electing: it can elect a leader, but its log may still hold unapplied splits and merges.
+   * - lost: it can never commit again.
+   */
+  readonly status: 'serving' | 'electing' | 'lost';
+  /** The newest descriptor that a usable replica has, or else the newest known one. */
+  readonly shard: ShardRecord;
+  /** All known descriptors, including placement's record and those of unusable replicas. */
+  readonly descriptors: readonly ShardRecord[];
+  /** The usable replicas, with the most up-to-date log first. */
+  readonly copies: readonly Copy[];
+  readonly term: number;
+  readonly voters: number;
+  readonly votersLeft: number;
+}
+
+export interface GroupFacts {
+  /** Placement's records from before the survey, so that none is newer than a healthy shard's replicas. */
+  readonly records: readonly ShardRecord[];
+  /** All replicas and tombstones of the surviving stores. */
+  readonly replicas: readonly SurvivingReplica[];
+  readonly liveStoreIds: ReadonlySet<number>;
+  /** Whether placement would reject a descriptor, because it knows a later version of its keys. */
+  readonly isSuperseded: (shard: ShardRecord) => boolean;
+}
+
+/** Sorts the result of a survey into groups, in the order of their ids. */
+export function findGroups(facts: GroupFacts): SurveyedGroup[] {
+  const records = new Map(facts.records.map((record) => [record.shardId, record]));
+  const surveyed = new Map<number, SurvivingReplica[]>();
+  for (const one of facts.replicas) appendTo(surveyed, one.replica.shard?.shardId ?? 0, one);
+  const ids = [...new Set([...records.keys(), ...surveyed.keys()])].sort((a, b) => a - b);
+  return ids.flatMap((id) => describeGroup(facts, records.get(id), surveyed.get(id) ?? []) ?? []);
+}
+
+function describeGroup(
+  { liveStoreIds, isSuperseded }: GroupFacts,
+  record: ShardRecord | undefined,
+  surveyed: readonly SurvivingReplica[],
+): SurveyedGroup | undefined {
+  const initialized = surveyed.flatMap(toCopy).sort(newestLogFirst);
+  const copies = initialized.filter(({ replica }) => !replica.unusable);
+  const recorded = record === undefined ? [] : [record];
+  const descriptors = [...recorded, ...initialized.map(({ shard }) => shard)];
+  const applied = copies.map(({ shard }) => shard);
+  const latest = findNewest([...recorded, ...applied]) ?? findNewest(descriptors);
+  if (latest === undefined) return undefined;
+
+  const canVote = ({ storeId, replicaId }: Replica): boolean => {
+    const found = surveyed.find((one) => one.storeId === storeId)?.replica;
+    // A vote request creates a missing replica, unless it was removed and its tombstone has been deleted.
+    if (found === undefined || found.replicaId < replicaId) {
+      const isMember = latest.replicas.some((member) => member.replicaId === replicaId);
+      return liveStoreIds.has(storeId) && isMember && (record !== undefined || !isSuperseded(latest));
+    }
+    return found.replicaId === replicaId && (!found.unusable || found.isWaiting === true);
+  };
+  const voters = latest.replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
+  const term = Math.max(0, ...surveyed.map(({ replica }) => replica.term));
+  const group = { descriptors, copies, term, voters: voters.length, votersLeft: voters.filter(canVote).length };
+
+  const leaders = copies.filter(({ replica, shard }) => replica.isServing === true && hasMajority(shard, canVote));
+  const led = findNewest(leaders.map(({ shard }) => shard));
+  if (led !== undefined) {
+    // A follower can apply an entry before its leader does.
+    const members = copies.filter((copy) => isAmong(led.replicas, copy));
+    return { ...group, status: 'serving', shard: findNewest([led, ...members.map(({ shard }) => shard)]) ?? led };
+  }
+  const status = initialized.some((copy) => mayWinElection(copy, copies, canVote)) ? 'electing' : 'lost';
+  return { ...group, status, shard: findNewest(applied) ?? latest };
+}
+
+/** A replica campaigns with the configuration that it has applied, whatever the others know. */
+function mayWinElection(candidate: Copy, copies: readonly Copy[], canVote: (voter: Replica) => boolean): boolean {
+  const { replica, shard } = candidate;
+  if (replica.unusable) return replica.isWaiting === true && hasMajority(shard, canVote);
+  const voters = shard.replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
+  // The entries that a replica is still applying may promote it.
+  if (!isAmong(voters, candidate) && replica.appliedIndex >= replica.commitIndex) return false;
+  // A voter with a more up-to-date log rejects the candidate (Raft §5.4.1).
+  const ahead = copies.filter(
+    ({ replica: other }) => (other.lastTerm - replica.lastTerm || other.lastIndex - replica.lastIndex) > 0,
+  );
+  return hasMajority(shard, (voter) => canVote(voter) && !ahead.some((copy) => isAmong([voter], copy)));
+}
+
+function toCopy(one: SurvivingReplica): Copy[] {
+  const shard = one.replica.shard === undefined ? null : toShardRecord(one.replica.shard);
+  return shard === null || shard.epoch.version === 0 ? [] : [{ ...one, shard }];
+}
+
+function isAmong(members: readonly Replica[], { replica }: Copy): boolean {
+  return members.some(({ replicaId }) => replicaId === replica.replicaId);
+}
+
+function findNewest(descriptors: readonly ShardRecord[]): ShardRecord | undefined {
+  let newest: ShardRecord | undefined;
+  for (const shard of descriptors) if (newest === undefined || epochIsNewer(shard.epoch, newest.epoch)) newest = shard;
+  return newest;
+}
+
+/** In a joint configuration, both halves need a majority. */
+export function hasMajority({ replicas }: ShardRecord, isSurviving: (r: Replica) => boolean): boolean {
+  const { VOTER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
+  const halves = [
+    [VOTER, INCOMING_VOTER],
+    [VOTER, OUTGOING_VOTER, DEMOTING_VOTER],
+  ] as const;
+  return halves.every((roles) => {
+    const voters = replicas.filter((r) => roles.some((role) => role === r.role));
+    return voters.length === 0 || 2 * voters.filter(isSurviving).length > voters.length;
+  });
+}
+
+/**
+ * Sorts by the last log entry, newest first. Ties go to the lowest replica id, except that an outgoing voter
+ * comes last: if its log already contains its removal, it cannot restore the shard.
+ */
+export function newestLogFirst({ replica: a }: SurvivingReplica, { replica: b }: SurvivingReplica): number {
+  const byLastEntry = b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
+  return byLastEntry || Number(isLeaving(a)) - Number(isLeaving(b)) || a.replicaId - b.replicaId;
+}
+
+function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
+  const role = shard?.replicas.find((replica) => replica.replicaId === replicaId)?.role;
+  return role === ReplicaRole.OUTGOING_VOTER;
+}

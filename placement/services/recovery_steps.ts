@@ -1,0 +1,186 @@
+import { createHash } from 'node:crypto';
+import type { FullSurvey } from '../../src/gen/skerry/v1/placement.js';
+import type { ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
+import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import { serverIsBusy } from '../../src/model/wire_errors.js';
+import { shardsPerCommandMax } from '../limits.js';
+import { planRanges } from '../recovery/range_plan.js';
+import { assignIds, countNewIds, describeRecovery } from '../recovery/range_records.js';
+import { planRecovery, type RecoveryInput, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
+import type { SurvivingReplica } from '../recovery/shard_groups.js';
+import type { RecoveryRecord } from '../state/state_records.js';
+import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { type LeaderContext, timeoutError } from './unary.js';
+
+/** The surveys for one application of a plan. Most need two, and each split in the tail of a log adds one. */
+const surveyRoundsMax = 16;
+const planIdDigits = 16;
+
+interface SurveyedPlan extends RecoveryPlan {
+  readonly planId: string;
+  readonly deadStoreIds: readonly number[];
+  readonly shards: WireRecovery[];
+  /** See RangePlan. Absent below lifecycleVersion. */
+  readonly unappliedReplicaIds?: readonly number[];
+}
+
+/** Surveys the stores, and plans a recovery. Without `commitReplicaIds`, it changes nothing. */
+export async function makePlan(
+  ctx: LeaderContext,
+  requestedIds: readonly number[],
+  commitReplicaIds: number[] = [],
+): Promise<SurveyedPlan> {
+  const deadStoreIds = [...new Set(requestedIds)].sort((a, b) => a - b);
+  const isByRange = ctx.member.state.clusterVersion.active >= lifecycleVersion;
+  const plan = await (isByRange ? planByRange(ctx, deadStoreIds, commitReplicaIds) : planByShard(ctx, deadStoreIds));
+  return { ...plan, deadStoreIds, planId: computePlanId(deadStoreIds, plan), shards: plan.recoveries.map(toWire) };
+}
+
+/** Removes the dead stores, and commits the records that the recovery driver carries out. */
+export async function applyPlan(ctx: LeaderContext, confirmed: SurveyedPlan): Promise<RecoveryRecord[]> {
+  const { member, work } = ctx;
+  // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
+  await member.proposer.propose({ kind: 'buryStores', storeIds: confirmed.deadStoreIds });
+  const plan = confirmed.unappliedReplicaIds === undefined ? confirmed : await planUntilStable(ctx, confirmed);
+  let records = plan.recoveries.map(({ record }) => record);
+  const count = countNewIds(records);
+  if (count > 0) records = assignIds(records, await member.proposer.propose({ kind: 'allocateIds', count }));
+  for (let at = 0; at < records.length; at += shardsPerCommandMax) {
+    // Another leader may have applied another plan.
+    if (member.leading !== work) throw timeoutError(ctx);
+    await member.proposer.propose({ kind: 'recoverShards', shards: records.slice(at, at + shardsPerCommandMax) });
+  }
+  return records;
+}
+
+/**
+ * Lets the chosen replicas apply the tails of their logs, which can split and merge them, and plans again.
+ * The stores respond at different times, so a plan counts only if two successive surveys agree on it.
+ */
+async function planUntilStable(ctx: LeaderContext, confirmed: SurveyedPlan): Promise<SurveyedPlan> {
+  const committed = new Set<number>();
+  const listPending = (plan: SurveyedPlan): number[] =>
+    plan.unappliedReplicaIds?.filter((id) => !committed.has(id)) ?? [];
+  let previous = confirmed;
+  for (let round = 0; round < surveyRoundsMax; round++) {
+    const plan = await makePlan(ctx, confirmed.deadStoreIds);
+    const isAgreed = plan.planId === previous.planId;
+    const pending = listPending(plan);
+    if (isAgreed && pending.length === 0) return plan;
+    if (isAgreed) for (const replicaId of pending) committed.add(replicaId);
+    previous = isAgreed ? await makePlan(ctx, confirmed.deadStoreIds, pending) : plan;
+  }
+  return rejectPrecondition(
+    'PLAN_CHANGED',
+    'the dead stores are removed, but the shards keep changing: create a new plan',
+  );
+}
+
+async function planByRange(
+  ctx: LeaderContext,
+  deadStoreIds: readonly number[],
+  commitReplicaIds: number[],
+): Promise<RecoveryPlan> {
+  const { state } = ctx.member;
+  const liveStoreIds = liveStores(ctx, deadStoreIds);
+  const records = [...state.shards.all()];
+  // A recovery that ends during the survey may be missing from its store's response.
+  const pending = [...state.recoveries.all()];
+  const keyspaces = [...state.keyspaces.all()];
+  return planRanges({
+    keyspaces,
+    records,
+    pending,
+    replicas: await survey(ctx, liveStoreIds, deadStoreIds, { commitReplicaIds }),
+    liveStoreIds: new Set(liveStoreIds),
+    isSuperseded: (shard) => state.wasMergedOrDropped(shard) || state.gaps.hasLaterGap(shard),
+    lastKnown: (shardId) => findLastKnown(ctx, shardId),
+  });
+}
+
+async function planByShard(ctx: LeaderContext, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
+  if (deadStoreIds.length === 0) {
+    const message = `specify at least one dead store, or finish the upgrade to cluster version ${lifecycleVersion}`;
+    rejectArgument('dead_store_ids', 'NO_STORES', message);
+  }
+  return planRecovery({
+    replicas: await survey(ctx, liveStores(ctx, deadStoreIds), deadStoreIds),
+    state: ctx.member.state,
+    deadStoreIds: new Set(deadStoreIds),
+    hasLiveLeader: (shardId) => ctx.work.view.findLiveLeader(shardId) !== undefined,
+    lastKnown: (shardId) => findLastKnown(ctx, shardId),
+  });
+}
+
+function findLastKnown({ work: { view } }: LeaderContext, shardId: number): ReturnType<RecoveryInput['lastKnown']> {
+  return {
+    term: view.leaders.get(shardId)?.term ?? 0,
+    index: Math.max(0, ...(view.status(shardId)?.progress.map((p) => p.matchIndex) ?? [])),
+  };
+}
+
+async function survey(
+  ctx: LeaderContext,
+  liveStoreIds: readonly number[],
+  deadStoreIds: readonly number[],
+  full?: FullSurvey,
+): Promise<SurvivingReplica[]> {
+  const { surveys } = ctx.work;
+  const running = surveys.begin(liveStoreIds, deadStoreIds, full);
+  if (running === null) throw new TypedFailure(serverIsBusy('placement.surveys', 1_000));
+  try {
+    await ctx.until(() => running.missing.size === 0);
+    if (running.missing.size > 0) throw timeoutError(ctx);
+    return running.replicas;
+  } finally {
+    surveys.end(running);
+  }
+}
+
+/**
+ * Checks that the dead stores are disconnected and all others are connected, because any of them may hold the
+ * newest data.
+ */
+function liveStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
+  for (const storeId of deadStoreIds) {
+    if (
+      member.state.stores.find(storeId).state !== 'tombstone' &&
+      (work.view.isConnected(storeId) || work.sessions.has(storeId))
+    ) {
+      rejectPrecondition('STORE_ALIVE', `store ${storeId} is not down: stop it permanently first`);
+    }
+  }
+  const liveStoreIds: number[] = [];
+  for (const { storeId, state } of member.state.stores.all()) {
+    if (state === 'tombstone' || deadStoreIds.includes(storeId)) continue;
+    if (!work.view.isConnected(storeId) || !work.sessions.has(storeId)) {
+      const message = `store ${storeId} is not reachable: start it again, or add it to the list of dead stores`;
+      rejectPrecondition('STORE_SILENT', message);
+    }
+    liveStoreIds.push(storeId);
+  }
+  return liveStoreIds;
+}
+
+function computePlanId(deadStoreIds: readonly number[], { recoveries, unrecoverable }: RecoveryPlan): string {
+  const chosen = recoveries.map(({ record: { replicaId, storeId, range }, shard, lastTerm, lastIndex }) => {
+    const keys = [
+      shard.shardId,
+      shard.epoch.version,
+      range?.action.kind,
+      range?.parts.map(({ start, end }) => [start, end]),
+    ];
+    // The log of a shard with a majority keeps growing.
+    const hasMajority = range !== undefined && (range.action.kind === 'renew' || range.action.isDisplaced);
+    return hasMajority ? keys : [...keys, replicaId, storeId, lastTerm, lastIndex, shard.epoch.confVer];
+  });
+  const text = JSON.stringify([deadStoreIds, chosen, unrecoverable.map((u) => [u.shardId, u.reason])]);
+  return createHash('sha256').update(text).digest('hex').slice(0, planIdDigits);
+}
+
+function toWire({ record, shard: { shardId, keyspaceId, epoch }, ...counts }: ShardRecovery): WireRecovery {
+  const { storeId, range } = record;
+  const { replicaId } = range?.from ?? record;
+  const outcome = range && { detail: describeRecovery(range), keepsReplicas: range.action.kind === 'renew' };
+  return { shardId, keyspaceId, replicaId, storeId, epoch, ...counts, ...outcome };
+}

@@ -1,0 +1,115 @@
+import { must } from '../../src/base/assert.js';
+import { randomInt } from '../../src/base/runtime.js';
+import type { GroupSpec } from '../../src/consensus/host/host.js';
+import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
+import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { timelineVersion } from '../../src/model/cluster_version.js';
+import { timelineIdEnd } from '../../src/model/timeline.js';
+import type { EngineBatch } from '../../src/storage/engine.js';
+import { dataKey, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
+import { restartLog } from '../history/shard_history.js';
+import { markDamaged } from '../mirror/shard_mirror.js';
+import { readPosition, startTimeline, type TimelineTarget } from '../shard/apply_timeline.js';
+import {
+  dropRows,
+  encodeReplicaRecord,
+  encodeSessionRecord,
+  initialPosition,
+  tombstoneReplica,
+} from '../shard/replica_records.js';
+import { ShardState } from '../shard/shard_state.js';
+import { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { StoreParts } from '../store_parts.js';
+import type { LogTailOptions } from './log_tail.js';
+
+export interface RestartOptions extends LogTailOptions, Pick<StoreParts, 'logger'> {
+  readonly multi: Pick<MultiRaft, 'stopGroup'>;
+}
+
+/**
+ * Replaces a replica with shards of one member each, in one engine batch (replica_recovery.ts, INV-47). The
+ * part that keeps the shard's id continues at `position`. The others start like the new half of a split.
+ */
+export async function restartReplica(
+  options: RestartOptions,
+  machine: ShardStateMachine,
+  parts: readonly Shard[],
+  position: GroupSpec['applied'],
+): Promise<void> {
+  const { replicas, multi, logger } = options;
+  const { shardId } = machine;
+  const fields = { shardId, replicaId: machine.replicaId, ...position, parts: parts.map((part) => part.shardId) };
+  logger.warn(fields, 'recovering a shard that lost its quorum from this replica alone');
+  replicas.retire(machine);
+  const batch = replicas.engine.newBatch();
+  const successors = divideState(batch, machine, parts).map(({ shard, state }) => {
+    const { replicaId } = must(shard.replicas[0], 'the only member');
+    const applied = shard.shardId === shardId ? position : initialPosition;
+    markLostHistory(options, { shard, state, applied });
+    const record = {
+      replicaId,
+      state: ReplicaState.NORMAL,
+      shard,
+      appliedIndex: applied.index,
+      appliedTerm: applied.term,
+    };
+    batch.put(replicaKey(shard.shardId), encodeReplicaRecord(record));
+    for (const [id, row] of state.rows()) batch.put(sessionKey(shard.shardId, id), encodeSessionRecord(row));
+    replicas.reserve(shard.shardId, replicaId);
+    replicas.ranges.set(shard);
+    return new ShardStateMachine(replicas, { replicaId, shard, phase: 'normal', applied, state });
+  });
+  const keepsId = parts.some((part) => part.shardId === shardId);
+  if (!keepsId) tombstoneReplica(batch, machine.shard, machine.replicaId);
+  await replicas.engine.write(batch);
+  await replicas.engine.sync();
+  await (keepsId ? multi.stopGroup(shardId) : replicas.forget(machine));
+  for (const next of successors) {
+    await replicas.start(next, { campaign: true, ...(next.shardId !== shardId && { bootstrap: initialPosition }) });
+  }
+}
+
+/** Splits the parts off a copy of the replica's state, from right to left, and deletes the other keys. */
+function divideState(
+  batch: EngineBatch,
+  machine: ShardStateMachine,
+  parts: readonly Shard[],
+): Omit<TimelineTarget, 'applied'>[] {
+  const { shardId, shard: whole } = machine;
+  const rest = new ShardState(machine.state.rows());
+  rest.locks.take(machine.locks);
+  const splitOff = (encodedKey: Uint8Array): ShardState => {
+    const boundary = dataKey(whole.keyspaceId, Buffer.from(encodedKey));
+    const { right, leftRows, boundaryRow } = rest.split(shardId, boundary);
+    for (const { key, row } of leftRows) {
+      if (row === null) batch.delete(lockKey(key));
+      else batch.put(lockKey(key), row);
+    }
+    if (boundaryRow !== null) batch.put(lockKey(boundary), boundaryRow);
+    return right;
+  };
+  let { endKey } = whole;
+  const divided = [...parts].reverse().map((shard) => {
+    if (Buffer.compare(shard.endKey, endKey) !== 0) {
+      splitOff(shard.endKey);
+      dropRows(batch, { ...whole, startKey: shard.endKey, endKey });
+    }
+    endKey = shard.startKey;
+    return { shard, state: shard.shardId === shardId ? rest : splitOff(shard.startKey) };
+  });
+  if (Buffer.compare(whole.startKey, endKey) !== 0) dropRows(batch, { ...whole, endKey });
+  return divided;
+}
+
+/** The lost majority may have delivered changes that this replica lacks, so all cursors must expire. */
+function markLostHistory({ replicas: { time }, runtime }: RestartOptions, part: TimelineTarget): void {
+  const { state } = part;
+  const hasTimelines = time.clusterVersion.current.active >= timelineVersion;
+  if (hasTimelines || state.history !== null) {
+    state.clock.advancePast(Math.max(state.clock.revision, Math.floor(time.clock.nowMs()) * 1000));
+  }
+  state.setMirror(markDamaged(state.mirror));
+  if (hasTimelines) startTimeline(part, { id: randomInt(runtime, 1, timelineIdEnd), position: readPosition(part) });
+  else if (state.history !== null) state.setHistory(restartLog(state.history, state.clock.revision));
+}

@@ -1,0 +1,148 @@
+import t, { type Test } from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { proposeAdmin } from '../../../store/shard/own_proposals.js';
+import { holdStoresAtVersion } from '../../support/held_version.js';
+import { type Plan, RecoveryCluster } from './recovery_cluster.js';
+
+const keys = ['a', 'g', 'z'];
+
+/** Starts two shards that meet at `m`, and that store 1 leads. Each key has itself as the value. */
+async function start(stores: number) {
+  const cluster = await RecoveryCluster.start(1, stores, ['m']);
+  const { operator } = cluster;
+  const [left = 0, right = 0] = cluster.listShards().map(({ shardId }) => shardId);
+  for (const shardId of [left, right]) {
+    if (cluster.machine(1).store?.replicas.group(shardId)?.isLeader() !== true)
+      await cluster.run(operator.transferLeader({ shardId, storeId: 1, wait: true }));
+  }
+  const kv = await cluster.newClient();
+  for (const key of keys) await cluster.run(kv.set(key, key));
+  await cluster.clock.advance(2_000);
+  const split = (splitKey: string) => cluster.run(operator.splitShard({ shardId: left, splitKey, wait: true }));
+  const merge = (wait: boolean) => cluster.run(operator.mergeShards({ shardId: right, targetShardId: left, wait }));
+  return { cluster, kv, left, right, split, merge };
+}
+
+async function loseAndRecover(cluster: RecoveryCluster, deadStoreIds: readonly number[]): Promise<Plan> {
+  for (const storeId of deadStoreIds) cluster.machine(storeId).kill();
+  for (const machine of cluster.stores) if (!deadStoreIds.includes(machine.storeId)) await cluster.boot(machine);
+  await cluster.clock.advance(30_000);
+  return cluster.recover(deadStoreIds);
+}
+
+async function checkRecovered(t: Test, cluster: RecoveryCluster): Promise<void> {
+  t.strictSame(await cluster.read(...keys), keys);
+  const { shards, unrecoverable } = await cluster.plan([]);
+  t.strictSame([shards, unrecoverable], [[], []], 'one plan was enough');
+  t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+}
+
+t.test('recovers both shards of a prepared merge', async (t) => {
+  const { cluster, right, merge } = await start(3);
+  cluster.machine(3).pause();
+  await merge(false);
+  await cluster.clock.until(() => cluster.replica(1, right)?.isMerging === true, 'the merge is prepared');
+  await loseAndRecover(cluster, [2, 3]);
+  await checkRecovered(t, cluster);
+});
+
+t.test('recovers from a store that missed the commit of a merge', async (t) => {
+  const { cluster, left, right } = await start(3);
+  const prepareIndex = must(cluster.replica(1, right), 'the source').applied.index + 1;
+  const source = must(cluster.machine(1).store?.replicas.group(right), 'its leader');
+  const merged = cluster.operator.mergeShards({ shardId: right, targetShardId: left, wait: true });
+  while (source.status().progress.some(({ match }) => match < prepareIndex)) await cluster.clock.advance(0.1);
+  cluster.machine(3).kill();
+  await cluster.run(merged);
+  t.equal((await loseAndRecover(cluster, [1, 2])).shards.length, 2);
+  await checkRecovered(t, cluster);
+});
+
+t.test('recovers both halves of a split that is only in the tail of the log', async (t) => {
+  const { cluster, left } = await start(3);
+  for (const storeId of [2, 3]) cluster.machine(storeId).pause();
+  await cluster.run(cluster.operator.splitShard({ shardId: left, splitKey: 'f', wait: false }));
+  await loseAndRecover(cluster, [2, 3]);
+  t.equal(cluster.listShards().length, 3);
+  await checkRecovered(t, cluster);
+});
+
+t.test('a replica that missed two splits supplies the keys around a healthy shard', async (t) => {
+  const { cluster, kv, split } = await start(5);
+  cluster.machine(3).kill();
+  await split('f');
+  await split('c');
+  const { shardId } = must(cluster.listShards()[1], 'the middle shard');
+  for (const [fromStoreId, toStoreId] of [
+    [3, 4],
+    [2, 5],
+  ] as const)
+    await cluster.run(cluster.operator.moveReplica({ shardId, fromStoreId, toStoreId, wait: true }));
+  await cluster.run(kv.set('d', 'later'));
+  const { shards } = await loseAndRecover(cluster, [1, 2]);
+  t.strictSame(
+    shards.map(({ detail }) => detail),
+    ['supplies the keys from the start to 0x63 and the keys from 0x66 to 0x6d', ''],
+  );
+  cluster.machine(3).powerCut();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.advance(60_000);
+  t.equal((await cluster.run(kv.get('d'))).value, 'later');
+  t.equal((await cluster.run(kv.get('g'))).value, 'g', 'a client with old routes finds the new shard');
+  await checkRecovered(t, cluster);
+});
+
+for (const change of ['split', 'merge'] as const) {
+  t.test(`a restore across a ${change} continues with the shards that have a majority`, async (t) => {
+    const { cluster, split, merge } = await start(3);
+    const images = new Map(
+      [cluster.placement, cluster.machine(2), cluster.machine(3)].map((one) => [one, one.copyStorage()]),
+    );
+    await (change === 'split' ? split('f') : merge(true));
+    await cluster.clock.advance(2_000);
+    images.set(cluster.machine(1), cluster.machine(1).copyStorage());
+    await cluster.restore(images, 3_000);
+    await cluster.clock.advance(30_000);
+    const { shards } = await cluster.recover([]);
+    t.strictSame(
+      shards.map(({ keepsReplicas }) => keepsReplicas),
+      change === 'split' ? [true] : [true, true],
+    );
+    await checkRecovered(t, cluster);
+  });
+}
+
+t.test('frees a source whose merge nothing can decide, and keeps its replicas', async (t) => {
+  const { cluster, left, right } = await start(3);
+  const release = holdStoresAtVersion(t, lifecycleVersion - 1);
+  // An older release left such a source behind if its target was merged away.
+  const target = { ...must(cluster.replica(1, left), 'the neighbour').shard, shardId: 999 };
+  const { epoch, replicas } = must(cluster.replica(1, right), 'the source').shard;
+  const group = must(cluster.machine(1).store?.replicas.group(right), 'its leader');
+  await cluster.run(
+    new Promise((done) => proposeAdmin(group, { $case: 'prepareMerge', value: { epoch, target } }, done)),
+  );
+  release();
+  await cluster.clock.advance(30_000);
+  t.equal(cluster.replica(1, right)?.isMerging, true);
+  t.strictSame(
+    (await cluster.recover([])).shards.map(({ detail }) => detail),
+    ['ends its merge'],
+  );
+  t.strictSame(cluster.replica(1, right)?.shard.replicas, replicas);
+  await checkRecovered(t, cluster);
+});
+
+t.test('a restored replica whose source lacks the prepared merge is replaced instead of waiting', async (t) => {
+  const { cluster, left, merge } = await start(4);
+  const oldImage = cluster.machine(3).copyStorage();
+  await merge(true);
+  await cluster.clock.advance(2_000);
+  const images = new Map([cluster.placement, ...cluster.stores].map((one) => [one, one.copyStorage()]));
+  await cluster.restore(images.set(cluster.machine(3), oldImage), 0);
+  await cluster.clock.advance(90_000);
+  const merged = cluster.stores.filter(({ storeId }) => cluster.replica(storeId, left)?.shard.endKey.length === 0);
+  t.equal(merged.length, 3);
+  await checkRecovered(t, cluster);
+});
