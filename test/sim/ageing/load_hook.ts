@@ -34,7 +34,12 @@ const limitPatches = [...Object.entries(smallLimits), ...Object.entries(shortTim
 export const patches: readonly Patch[] = [
   ...limitPatches,
   ...counterPatches,
-  // This module copies two limits while it loads.
+  // These modules copy limits while they load.
+  {
+    file: 'placement/operators/step.js',
+    find: 'timeoutMs: mergeTimeoutMs',
+    replace: 'get timeoutMs() { return mergeTimeoutMs; }',
+  },
   {
     file: 'store/shard/session_table.js',
     find: 'limits = defaultLimits',

@@ -1,7 +1,7 @@
 import type { Prng } from '../../../src/base/prng.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import { ReplicaRole, type Shard } from '../../../src/gen/skerry/v1/meta.js';
-import { replicaOn } from '../../../src/model/shard_rules.js';
+import { isLeftNeighbour, replicaOn } from '../../../src/model/shard_rules.js';
 import type { SimCluster } from '../cluster.js';
 import { pick } from '../draws.js';
 import { keyspaceName } from '../workload.js';
@@ -31,6 +31,8 @@ export async function sendShardRequest(
   const request = { shardId: shard.shardId, wait: false };
   const { storeId } = pick(prng, shard.replicas);
   const free = cluster.stores.map((one) => one.storeId).filter((id) => id !== 0 && replicaOn(shard, id) === undefined);
+  const findStalledNeighbour = (one: Shard): Shard | undefined =>
+    shards.find((other) => (isLeftNeighbour(one, other) || isLeftNeighbour(other, one)) && isStalled(other));
   switch (name) {
     case 'split': {
       const { startKey, endKey } = shard;
@@ -41,15 +43,17 @@ export async function sendShardRequest(
     }
     case 'merge': {
       const target = shards[shards.indexOf(shard) + pick(prng, [-1, 1])];
-      if (target !== undefined && isIdle(target)) await alignOrMerge(admin, shard, target);
+      if (target === undefined || !isIdle(target)) return;
+      // The source moves to the stores of the target, which must not undo `moveApart`.
+      if (findStalledNeighbour(shard) === undefined) await alignOrMerge(admin, shard, target);
+      else await alignOrMerge(admin, target, shard);
       return;
     }
     case 'move':
       if (free.length > 0) await admin.moveReplica({ ...request, fromStoreId: storeId, toStoreId: pick(prng, free) });
       return;
     case 'moveApart': {
-      const at = shards.indexOf(shard);
-      const stalled = [shards[at - 1], shards[at + 1]].find((one) => one !== undefined && isStalled(one));
+      const stalled = findStalledNeighbour(shard);
       if (stalled === undefined) return;
       const from = shard.replicas.find((replica) => replicaOn(stalled, replica.storeId) !== undefined);
       const toStoreId = free.find((id) => replicaOn(stalled, id) === undefined);

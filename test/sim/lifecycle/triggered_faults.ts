@@ -24,7 +24,7 @@ export class TriggeredFaults {
   readonly #cluster: SimCluster;
   readonly #profile: Profile;
   readonly #prng: Prng;
-  readonly #repairs = new Set<Repair>();
+  readonly #repairs = new Map<Repair, { readonly name: TriggeredFaultName; readonly shardId: number }>();
   readonly #cuts = new Set<readonly Link[]>();
   /** A stall without a store affects all replicas of the shard. */
   readonly #stalls = new Set<{ readonly shardId: number; readonly storeId: number | null }>();
@@ -39,15 +39,20 @@ export class TriggeredFaults {
 
   step(): void {
     this.#isActive = true;
-    if (!this.#prng.chance(stepRate)) return;
     const shards = this.#cluster.shards();
-    if (shards.length > 0) this.#inject(pick(this.#prng, this.#cluster.stores), pick(this.#prng, shards).shardId);
+    if (shards.length === 0) return;
+    // The stall of a shard that was merged away would only keep other faults from starting.
+    for (const [repair, { name, shardId }] of this.#repairs) {
+      if (name === 'stallShard' && !shards.some((shard) => shard.shardId === shardId)) repair();
+    }
+    if (this.#prng.chance(stepRate))
+      this.#inject(pick(this.#prng, this.#cluster.stores), pick(this.#prng, shards).shardId);
   }
 
   /** Ends all faults. No other one begins before the next step. */
   repair(): void {
     this.#isActive = false;
-    for (const repair of this.#repairs) repair();
+    for (const repair of this.#repairs.keys()) repair();
   }
 
   onEvent({ name, storeId, shardId, shard }: ReplicaEvent): void {
@@ -85,7 +90,7 @@ export class TriggeredFaults {
     const repair = (): void => {
       if (this.#repairs.delete(repair)) undo();
     };
-    this.#repairs.add(repair);
+    this.#repairs.set(repair, { name, shardId });
     clock.addTimer(durationMs, repair);
   }
 
