@@ -2,23 +2,25 @@ import { isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { joinSpans, KeySegments } from './key_segments.js';
-import type { SurveyedGroup } from './shard_groups.js';
+import { type Copy, hasMajority, type SurveyedGroup } from './shard_groups.js';
 
 interface Segment extends HexSpan {
   /** Every known descriptor with these keys. */
   readonly descriptors: ShardRecord[];
   /** The groups that have these keys now, as far as their replicas know. */
   readonly groups: SurveyedGroup[];
+  readonly replicas: Copy[];
   isTaken: boolean;
 }
 
 /**
  * Decides which groups with a majority keep their keys, and hands out the remaining keys of a keyspace. Such
- * a group is displaced in only two cases:
+ * a group is displaced in only three cases:
  *
  * - It is the frozen source of a committed merge, and a later replica of its keys survives.
  * - A restore has forked the history, and it contradicts a serving group. A serving group wins against one
  *   that does not serve, because it may have accepted writes since. Otherwise the later version wins.
+ * - It can elect a leader but never commit, because later shards block the snapshots of its empty voters.
  */
 export class KeyOwners {
   readonly #segments: KeySegments<Segment>;
@@ -35,11 +37,14 @@ export class KeyOwners {
       end,
       descriptors: [],
       groups: [],
+      replicas: [],
       isTaken: false,
     }));
     for (const shard of descriptors)
       for (const one of this.#segments.within(toHexSpan(shard))) one.descriptors.push(shard);
     for (const group of groups) for (const one of this.#segments.within(toHexSpan(group.shard))) one.groups.push(group);
+    for (const copy of groups.flatMap(({ initialized }) => initialized))
+      for (const one of this.#segments.within(toHexSpan(copy.shard))) one.replicas.push(copy);
 
     const serving = groups.filter((group) => group.status === 'serving' && !this.#wasAbsorbed(group.shard));
     for (const group of serving.sort((a, b) => b.shard.epoch.version - a.shard.epoch.version)) {
@@ -48,7 +53,7 @@ export class KeyOwners {
     for (const group of groups.filter(({ status }) => status === 'electing')) {
       // A group that is older than its rivals may only have to apply its log.
       const isLater = ({ shard }: SurveyedGroup): boolean => shard.epoch.version > group.shard.epoch.version;
-      if (this.#listServingRivals(group).every(isLater)) this.#owners.add(group);
+      if (this.#listServingRivals(group).every(isLater) && !this.#isBlocked(group)) this.#owners.add(group);
     }
     for (const { shard } of this.#owners) this.take(toHexSpan(shard));
     for (const span of reserved) this.take(span);
@@ -98,6 +103,21 @@ export class KeyOwners {
     return this.listGroups(span).some(
       ({ shard, copies, status }) =>
         shard.epoch.version > source.epoch.version && (copies.length > 0 || status !== 'lost'),
+    );
+  }
+
+  /** An older replica in the way does not count: it catches up, is deleted or restarts with fewer keys. */
+  #isBlocked({ shard, copies, canVote }: SurveyedGroup): boolean {
+    if (copies.some(({ replica }) => replica.appliedIndex < replica.commitIndex)) return false;
+    const blockedStoreIds = this.#segments
+      .within(toHexSpan(shard))
+      .flatMap(({ replicas }) => replicas)
+      .filter((other) => other.shard.shardId !== shard.shardId && other.shard.epoch.version >= shard.epoch.version)
+      .map(({ storeId }) => storeId)
+      .filter((storeId) => copies.every((copy) => copy.storeId !== storeId));
+    return (
+      blockedStoreIds.length > 0 &&
+      !hasMajority(shard, (voter) => canVote(voter) && !blockedStoreIds.includes(voter.storeId))
     );
   }
 

@@ -28,6 +28,9 @@ export interface SurveyedGroup {
   readonly descriptors: readonly ShardRecord[];
   /** The usable replicas, with the most up-to-date log first. */
   readonly copies: readonly Copy[];
+  /** The replicas that occupy a range on their stores, even if they are unusable. */
+  readonly initialized: readonly Copy[];
+  readonly canVote: (voter: Replica) => boolean;
   readonly term: number;
   readonly voters: number;
   readonly votersLeft: number;
@@ -76,7 +79,15 @@ function describeGroup(
   };
   const voters = latest.replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
   const term = Math.max(0, ...surveyed.map(({ replica }) => replica.term));
-  const group = { descriptors, copies, term, voters: voters.length, votersLeft: voters.filter(canVote).length };
+  const group = {
+    descriptors,
+    copies,
+    initialized,
+    canVote,
+    term,
+    voters: voters.length,
+    votersLeft: voters.filter(canVote).length,
+  };
 
   const leaders = copies.filter(({ replica, shard }) => replica.isServing === true && hasMajority(shard, canVote));
   const led = findNewest(leaders.map(({ shard }) => shard));

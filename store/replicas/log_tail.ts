@@ -32,11 +32,15 @@ export async function applyLogTail(options: LogTailOptions, machine: ShardStateM
     group.learnCommit(index, term);
     return (await pollUntil(runtime, () => group.status().applied >= index)) ? null : 'FORCE_NOT_APPLIED';
   };
-  for (const entry of changes) {
+  const { term: ownTerm, commit } = group.status();
+  let lastIndex = log.lastIndex();
+  // A leader would begin to serve if it committed an entry of its own term. None of those was acknowledged.
+  while (group.isLeader() && lastIndex > commit && log.term(lastIndex) === ownTerm) lastIndex--;
+  for (const entry of changes.filter(({ index }) => index <= lastIndex)) {
     const failure = await applyUpTo(entry.index - 1);
     if (failure !== null || lacksSource(options, machine, entry)) return failure;
   }
-  return applyUpTo(log.lastIndex());
+  return applyUpTo(lastIndex);
 }
 
 function lacksSource({ replicas }: LogTailOptions, { shard }: ShardStateMachine, entry: LogEntry): boolean {

@@ -3,6 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
 import { dataKey } from '../../src/storage/keys.js';
 import { isMergeAborted } from '../../store/shard/merge_rules.js';
+import { proposeWrite } from '../../store/shard/own_proposals.js';
 import { set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 
@@ -11,7 +12,7 @@ const keys = ['a', 'c', 'e', 'g', 'i'];
 const session = { sessionId: 5, sequence: 1 };
 
 /** Returns a store that has lost its peers, and a command that keeps the keys `c` and `g` in new shards. */
-async function lastReplica() {
+async function lastReplica({ isStillLeading = false } = {}) {
   const world = await StoreWorld.withShard(3);
   await world.write(
     1,
@@ -20,7 +21,7 @@ async function lastReplica() {
   );
   for (const storeId of [2, 3]) await world.crashStore(storeId);
   const { replicas } = world.store(1).store;
-  await world.clock.until(() => replicas.group(1)?.leaderId() === 0, 'its leader is lost');
+  await world.clock.until(() => isStillLeading || replicas.group(1)?.leaderId() === 0, 'its leader is lost');
   const { shard } = must(replicas.machine(1), 'its replica');
   const toPart = (shardId: number, start: string, end: string): Shard => ({
     ...shard,
@@ -75,6 +76,16 @@ t.test('a replica that has left the epoch of the plan is not changed', async (t)
   await world.clock.advance(1_000);
   t.equal(world.placement.failures.get(id), 'failedPrecondition');
   t.equal(world.store(1).store.replicas.machine(1)?.shard, shard);
+  await world.close();
+});
+
+t.test('a displaced leader does not commit its own entries when it restarts', async (t) => {
+  const { world, value } = await lastReplica({ isStillLeading: true });
+  proposeWrite(must(world.store(1).store.replicas.group(1), 'the leader'), [set('c', 'new')], () => undefined);
+  await world.clock.advance(10);
+  world.placement.command(1, { $case: 'restartReplica', value: { ...value, isDisplaced: true } });
+  await world.leaderOf(7);
+  t.strictSame(await world.get(1, 'c', { shardId: 7 }), { value: 'old' });
   await world.close();
 });
 

@@ -107,6 +107,15 @@ t.test('a replica can win an election only in the configuration that it knows', 
   t.strictSame(summarize(plan([moved], [held(1, old)])), ['restart 1@1 as 1:-']);
 });
 
+t.test('restarts a shard whose majority needs a snapshot that a later shard blocks', async (t) => {
+  const whole = createShard(1, '-', 1, [1, 2, 4]);
+  const right = createShard(2, 'c-', 2, [2, 3, 4]);
+  t.strictSame(summarize(plan([whole, right], [held(1, whole), ...serving(right).slice(0, 2)])), [
+    'restart 1@1 as new:-c',
+    'renew 2@2 as 2:c-',
+  ]);
+});
+
 t.test('does not thaw a source while its target may still absorb it', async (t) => {
   const target = createShard(1, '-c', 1, [1, 2, 4]);
   const source = freeze(createShard(2, 'c-', 2, [1, 2, 4]), target);

@@ -93,6 +93,22 @@ t.test('a replica that missed two splits supplies the keys around a healthy shar
   await checkRecovered(t, cluster);
 });
 
+t.test('recovering a parent that missed its split lets the new half commit again', async (t) => {
+  const { cluster, kv, left, split } = await start(4);
+  cluster.machine(3).kill();
+  await split('f');
+  await cluster.run(kv.set('h', 'later'));
+  await cluster.run(cluster.operator.moveReplica({ shardId: left, fromStoreId: 2, toStoreId: 4, wait: true }));
+  await cluster.clock.advance(30_000);
+  const { shards } = await loseAndRecover(cluster, [1, 4]);
+  t.strictSame(
+    shards.map(({ detail }) => detail),
+    ['supplies the keys from the start to 0x66'],
+  );
+  t.strictSame(await cluster.read('h'), ['later']);
+  await checkRecovered(t, cluster);
+});
+
 for (const change of ['split', 'merge'] as const) {
   t.test(`a restore across a ${change} continues with the shards that have a majority`, async (t) => {
     const { cluster, split, merge } = await start(3);
