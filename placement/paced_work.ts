@@ -22,6 +22,17 @@ export function* inOneStep<T>(compute: () => T, work = 0): Steps<T> {
   return compute();
 }
 
+/** Visits each item as one unit of work, and returns the results that are not null or undefined. */
+export function* mapInSteps<T, U>(items: Iterable<T>, visit: (item: T) => U): Steps<NonNullable<U>[]> {
+  const results: NonNullable<U>[] = [];
+  for (const item of items) {
+    const result = visit(item);
+    if (result !== null && result !== undefined) results.push(result);
+    yield 1;
+  }
+  return results;
+}
+
 /** Highest first: messages to stores and from them, routes for watchers, periodic tasks, and other calls. */
 const priorities = ['commands', 'reports', 'routes', 'tasks', 'requests'] as const;
 type Priority = (typeof priorities)[number];

@@ -1,4 +1,5 @@
 import { isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { mapInSteps, type Steps } from '../paced_work.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { joinSpans, KeySegments } from './key_segments.js';
@@ -27,12 +28,9 @@ export class KeyOwners {
   readonly #groups: ReadonlyMap<number, SurveyedGroup>;
   readonly #owners = new Set<SurveyedGroup>();
 
-  /** `reserved` has the keys for which an earlier plan has chosen a replica. */
-  constructor(groups: readonly SurveyedGroup[], reserved: readonly HexSpan[]) {
+  private constructor(groups: readonly SurveyedGroup[], bounds: ReadonlySet<string>) {
     this.#groups = new Map(groups.map((group) => [group.shard.shardId, group]));
-    const descriptors = groups.flatMap((group) => group.descriptors);
-    const spans = [...descriptors.map(toHexSpan), ...reserved];
-    this.#segments = new KeySegments<Segment>(spans, ({ start, end }) => ({
+    this.#segments = new KeySegments<Segment>(bounds, ({ start, end }) => ({
       start,
       end,
       descriptors: [],
@@ -40,23 +38,40 @@ export class KeyOwners {
       replicas: [],
       isTaken: false,
     }));
-    for (const shard of descriptors)
-      for (const one of this.#segments.within(toHexSpan(shard))) one.descriptors.push(shard);
-    for (const group of groups) for (const one of this.#segments.within(toHexSpan(group.shard))) one.groups.push(group);
-    for (const copy of groups.flatMap(({ initialized }) => initialized))
-      for (const one of this.#segments.within(toHexSpan(copy.shard))) one.replicas.push(copy);
+  }
 
-    const serving = groups.filter((group) => group.status === 'serving' && !this.#wasAbsorbed(group.shard));
-    for (const group of serving.sort((a, b) => b.shard.epoch.version - a.shard.epoch.version)) {
-      if (this.#listServingRivals(group).length === 0) this.#owners.add(group);
-    }
-    for (const group of groups.filter(({ status }) => status === 'electing')) {
-      // A group that is older than its rivals may only have to apply its log.
-      const isLater = ({ shard }: SurveyedGroup): boolean => shard.epoch.version > group.shard.epoch.version;
-      if (this.#listServingRivals(group).every(isLater) && !this.#isBlocked(group)) this.#owners.add(group);
-    }
-    for (const { shard } of this.#owners) this.take(toHexSpan(shard));
-    for (const span of reserved) this.take(span);
+  /** `reserved` has the keys for which an earlier plan has chosen a replica. */
+  static *find(groups: readonly SurveyedGroup[], reserved: readonly HexSpan[]): Steps<KeyOwners> {
+    const bounds = new Set(reserved.flatMap(({ start, end }) => [start, end]));
+    yield* mapInSteps(groups, ({ descriptors }) => {
+      for (const { start, end } of descriptors.map(toHexSpan)) bounds.add(start).add(end);
+    });
+    const owners = new KeyOwners(groups, bounds);
+    yield* mapInSteps(groups, (group) => owners.#index(group));
+    const serving = groups.filter(({ status }) => status === 'serving');
+    const electing = groups.filter(({ status }) => status === 'electing');
+    serving.sort((a, b) => b.shard.epoch.version - a.shard.epoch.version);
+    yield* mapInSteps([...serving, ...electing], (group) => {
+      if (!owners.#keepsKeys(group)) return;
+      owners.#owners.add(group);
+      owners.take(toHexSpan(group.shard));
+    });
+    for (const span of reserved) owners.take(span);
+    return owners;
+  }
+
+  #index(group: SurveyedGroup): void {
+    const within = (shard: ShardRecord): Segment[] => this.#segments.within(toHexSpan(shard));
+    for (const segment of within(group.shard)) segment.groups.push(group);
+    for (const shard of group.descriptors) for (const segment of within(shard)) segment.descriptors.push(shard);
+    for (const copy of group.initialized) for (const segment of within(copy.shard)) segment.replicas.push(copy);
+  }
+
+  #keepsKeys(group: SurveyedGroup): boolean {
+    const rivals = this.#listServingRivals(group);
+    if (group.status === 'serving') return rivals.length === 0 && !this.#wasAbsorbed(group.shard);
+    // A group that is older than its rivals may only have to apply its log.
+    return rivals.every(({ shard }) => shard.epoch.version > group.shard.epoch.version) && !this.#isBlocked(group);
   }
 
   isOwner(group: SurveyedGroup): boolean {

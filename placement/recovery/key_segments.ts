@@ -7,8 +7,8 @@ export class KeySegments<T extends HexSpan> {
   /** The position of each segment, by its start. */
   readonly #positions: ReadonlyMap<string, number>;
 
-  constructor(spans: readonly HexSpan[], create: (span: HexSpan) => T) {
-    const starts = [...new Set(['', ...spans.flatMap(({ start, end }) => [start, end])])].sort();
+  constructor(bounds: ReadonlySet<string>, create: (span: HexSpan) => T) {
+    const starts = [...new Set(bounds).add('')].sort();
     this.#segments = starts.map((start, at) => create({ start, end: starts[at + 1] ?? '' }));
     this.#positions = new Map(starts.map((start, at) => [start, at]));
   }

@@ -3,6 +3,8 @@ import { recoveryTermIncrement } from '../../src/base/limits.js';
 import { appendTo } from '../../src/base/maps.js';
 import type { BoundMarks } from '../../src/gen/skerry/v1/meta.js';
 import { getMarks, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { mapInSteps, type Steps } from '../paced_work.js';
+import type { GapTable } from '../state/gap_table.js';
 import { type HexSpan, toHexSpan } from '../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from '../state/state_records.js';
 import { KeyOwners } from './key_owners.js';
@@ -31,6 +33,8 @@ import { type Copy, findGroups, type GroupFacts, newestLogFirst, type SurveyedGr
  */
 export interface RangeFacts extends GroupFacts, Pick<RecoveryInput, 'lastKnown'> {
   readonly keyspaces: readonly Pick<KeyspaceRecord, 'keyspaceId' | 'phase'>[];
+  /** The gaps between `records`. */
+  readonly gaps: GapTable;
   /** The unfinished steps of earlier plans. */
   readonly pending: readonly RecoveryRecord[];
 }
@@ -48,18 +52,29 @@ interface Step {
   readonly keepsId: boolean;
 }
 
-export function planRanges(facts: RangeFacts): RangePlan {
-  const groups = new Map<number, SurveyedGroup[]>();
-  for (const group of findGroups(facts)) appendTo(groups, group.shard.keyspaceId, group);
-  const plans = facts.keyspaces
-    .filter(({ phase }) => phase !== 'planning')
-    .sort((a, b) => a.keyspaceId - b.keyspaceId)
-    .map((keyspace) => new KeyspacePlanner(facts, keyspace, groups.get(keyspace.keyspaceId) ?? []).plan());
+export function* planRanges(facts: RangeFacts): Steps<RangePlan> {
+  const byKeyspace = new Map<number, SurveyedGroup[]>();
+  for (const group of yield* findGroups(facts)) appendTo(byKeyspace, group.shard.keyspaceId, group);
+  const plans: RangePlan[] = [];
+  for (const keyspace of facts.keyspaces.toSorted((a, b) => a.keyspaceId - b.keyspaceId)) {
+    if (keyspace.phase === 'planning') continue;
+    const groups = byKeyspace.get(keyspace.keyspaceId) ?? [];
+    const reserved = listChoices(facts, keyspace.keyspaceId).flatMap(({ parts }) => parts);
+    const owners = yield* KeyOwners.find(groups, reserved);
+    plans.push(yield* new KeyspacePlanner(facts, keyspace, groups, owners).plan());
+  }
   return {
     recoveries: plans.flatMap((plan) => plan.recoveries),
     unrecoverable: plans.flatMap((plan) => plan.unrecoverable),
     unappliedReplicaIds: plans.flatMap((plan) => plan.unappliedReplicaIds),
   };
+}
+
+/** Returns the unfinished restarts. Each is final while its store is in the cluster. */
+function listChoices({ pending, liveStoreIds }: RangeFacts, keyspaceId: number): RangeRecovery[] {
+  return pending.flatMap(({ range, storeId }) =>
+    range?.keyspaceId === keyspaceId && range.action.kind === 'restart' && liveStoreIds.has(storeId) ? [range] : [],
+  );
 }
 
 class KeyspacePlanner {
@@ -74,32 +89,33 @@ class KeyspacePlanner {
   readonly #chosenShardIds = new Set<number>();
   readonly #unrecoverable: Unrecoverable[] = [];
 
-  constructor(facts: RangeFacts, keyspace: RangeFacts['keyspaces'][number], groups: readonly SurveyedGroup[]) {
+  constructor(
+    facts: RangeFacts,
+    keyspace: RangeFacts['keyspaces'][number],
+    groups: readonly SurveyedGroup[],
+    owners: KeyOwners,
+  ) {
     this.#facts = facts;
     this.#keyspace = keyspace;
     this.#groups = groups;
     this.#pending = new Map(facts.pending.map((record) => [record.shardId, record]));
-    const reserved: HexSpan[] = [];
-    for (const { range, storeId } of facts.pending) {
-      if (range?.keyspaceId !== keyspace.keyspaceId || range.action.kind !== 'restart') continue;
-      // A choice is final while its store is in the cluster.
-      if (!facts.liveStoreIds.has(storeId)) continue;
-      reserved.push(...range.parts);
-      this.#chosenReplicaIds.add(range.from.replicaId);
-      this.#chosenShardIds.add(range.from.shardId);
+    this.#owners = owners;
+    for (const { from } of listChoices(facts, keyspace.keyspaceId)) {
+      this.#chosenReplicaIds.add(from.replicaId);
+      this.#chosenShardIds.add(from.shardId);
     }
-    this.#owners = new KeyOwners(groups, reserved);
   }
 
-  plan(): RangePlan {
-    const restarts = this.#listCandidates().flatMap(({ group, copy }) => this.#planRestart(group, copy) ?? []);
-    const renewals = this.#groups.flatMap((group) => this.#planRenewal(group) ?? []);
-    for (const gap of this.#owners.take()) this.#reportGap(gap);
+  *plan(): Steps<RangePlan> {
+    const restarts = yield* mapInSteps(this.#listCandidates(), ({ group, copy }) => this.#planRestart(group, copy));
+    const renewals = yield* mapInSteps(this.#groups, (group) => this.#planRenewal(group));
+    yield* mapInSteps(this.#owners.take(), (gap) => this.#reportGap(gap));
     const known = [...this.#groups.flatMap(({ descriptors }) => descriptors), ...this.#facts.pending];
     // Clients may know versions that only the dead stores had.
     const version = known.reduce((max, { epoch }) => Math.max(max, epoch.version), 0) + recoveryTermIncrement;
+    const steps = [...restarts.toReversed(), ...renewals];
     return {
-      recoveries: [...restarts.reverse(), ...renewals].map((step, at) => this.#toRecovery(step, version + at)),
+      recoveries: yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at)),
       unrecoverable: this.#unrecoverable,
       unappliedReplicaIds: restarts.flatMap(findUnapplied),
     };
@@ -169,7 +185,7 @@ class KeyspacePlanner {
     const isRival = (other: SurveyedGroup): boolean =>
       this.#owners.isDisplaced(other) && other.shard.merge?.into === undefined;
     return (
-      this.#facts.isSuperseded(shard) ||
+      this.#facts.gaps.hasLaterGap(shard) ||
       [...descriptors, ...this.#owners.listDescriptors(span)].some((other) => contradicts(other, shard)) ||
       this.#owners.listGroups(span).some(isRival)
     );

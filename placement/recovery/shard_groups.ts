@@ -1,6 +1,7 @@
 import { appendTo } from '../../src/base/maps.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
+import { mapInSteps, type Steps } from '../paced_work.js';
 import { epochIsNewer, type ShardRecord, toShardRecord } from '../state/state_records.js';
 
 /** A replica on a surviving store. */
@@ -47,12 +48,12 @@ export interface GroupFacts {
 }
 
 /** Sorts the result of a survey into groups, in the order of their ids. */
-export function findGroups(facts: GroupFacts): SurveyedGroup[] {
+export function* findGroups(facts: GroupFacts): Steps<SurveyedGroup[]> {
   const records = new Map(facts.records.map((record) => [record.shardId, record]));
   const surveyed = new Map<number, SurvivingReplica[]>();
-  for (const one of facts.replicas) appendTo(surveyed, one.replica.shard?.shardId ?? 0, one);
+  yield* mapInSteps(facts.replicas, (one) => appendTo(surveyed, one.replica.shard?.shardId ?? 0, one));
   const ids = [...new Set([...records.keys(), ...surveyed.keys()])].sort((a, b) => a - b);
-  return ids.flatMap((id) => describeGroup(facts, records.get(id), surveyed.get(id) ?? []) ?? []);
+  return yield* mapInSteps(ids, (id) => describeGroup(facts, records.get(id), surveyed.get(id) ?? []));
 }
 
 function describeGroup(

@@ -8,6 +8,7 @@ import { planRanges } from '../recovery/range_plan.js';
 import { assignIds, countNewIds, describeRecovery } from '../recovery/range_records.js';
 import { planRecovery, type RecoveryInput, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
 import type { SurvivingReplica } from '../recovery/shard_groups.js';
+import { GapTable } from '../state/gap_table.js';
 import type { RecoveryRecord } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { type LeaderContext, timeoutError } from './unary.js';
@@ -87,15 +88,19 @@ async function planByRange(
   // A recovery that ends during the survey may be missing from its store's response.
   const pending = [...state.recoveries.all()];
   const keyspaces = [...state.keyspaces.all()];
-  return planRanges({
+  const gaps = new GapTable();
+  for (const row of state.gaps.all()) gaps.put(row);
+  const steps = planRanges({
+    gaps,
     keyspaces,
     records,
     pending,
     replicas: await survey(ctx, liveStoreIds, deadStoreIds, { commitReplicaIds }),
     liveStoreIds: new Set(liveStoreIds),
-    isSuperseded: (shard) => state.wasMergedOrDropped(shard) || state.gaps.hasLaterGap(shard),
+    isSuperseded: (shard) => state.wasMergedOrDropped(shard) || gaps.hasLaterGap(shard),
     lastKnown: (shardId) => findLastKnown(ctx, shardId),
   });
+  return ctx.member.paced.run(steps);
 }
 
 async function planByShard(ctx: LeaderContext, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {

@@ -1,4 +1,6 @@
 import t from 'tap';
+import { finish } from '../../../placement/paced_work.js';
+import { GapTable } from '../../../placement/state/gap_table.js';
 import { planRanges, type RangeFacts, type RangePlan } from '../../../placement/recovery/range_plan.js';
 import { assignIds, listParts, mustWaitFor } from '../../../placement/recovery/range_records.js';
 import { findGroups, type SurveyedGroup, type SurvivingReplica } from '../../../placement/recovery/shard_groups.js';
@@ -54,16 +56,19 @@ function plan(
   replicas: readonly SurvivingReplica[],
   facts: Partial<RangeFacts> = {},
 ): RangePlan {
-  return planRanges({
-    keyspaces: [{ keyspaceId: 1, phase: 'ready' }],
-    records,
-    replicas,
-    pending: [],
-    liveStoreIds: new Set([1, 2, 3]),
-    isSuperseded: () => false,
-    lastKnown: () => ({ term: 0, index: 0 }),
-    ...facts,
-  });
+  return finish(
+    planRanges({
+      gaps: new GapTable(),
+      keyspaces: [{ keyspaceId: 1, phase: 'ready' }],
+      records,
+      replicas,
+      pending: [],
+      liveStoreIds: new Set([1, 2, 3]),
+      isSuperseded: () => false,
+      lastKnown: () => ({ term: 0, index: 0 }),
+      ...facts,
+    }),
+  );
 }
 
 function summarize({ recoveries, unrecoverable }: RangePlan): string[] {
@@ -114,6 +119,12 @@ t.test('restarts a shard whose majority needs a snapshot that a later shard bloc
     'restart 1@1 as new:-c',
     'renew 2@2 as 2:c-',
   ]);
+});
+
+t.test('renews a serving shard that only the version of a gap contradicts', async (t) => {
+  const gaps = new GapTable();
+  gaps.put({ keyspaceId: 1, gaps: [{ start: '63', end: '', version: 2 }] });
+  t.strictSame(summarize(plan([], serving(createShard(1, '-', 1, [1, 2, 3])), { gaps })), ['renew 1@1 as 1:-']);
 });
 
 t.test('does not thaw a source while its target may still absorb it', async (t) => {
@@ -251,7 +262,7 @@ function checkPlan({
   for (const shard of leaders.filter((one) => history.at(-1)?.includes(one)))
     assert(!ended.includes(shard.shardId), 'a current shard with a majority is not harmed');
 
-  const groups = findGroups({ records, replicas, liveStoreIds, isSuperseded: () => false });
+  const groups = finish(findGroups({ records, replicas, liveStoreIds, isSuperseded: () => false }));
   const withStatus = (status: string): SurveyedGroup[] => groups.filter((group) => group.status === status);
   const waiting = [...untouched.filter(isFrozen), ...withStatus('electing').map(({ shard }) => shard)];
   const lostCopies = withStatus('lost').flatMap((group) => group.copies.map(({ shard }) => shard));
