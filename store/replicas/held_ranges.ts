@@ -6,7 +6,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 type IndexedRange = Pick<Shard, 'shardId' | 'keyspaceId' | 'startKey' | 'endKey'>;
 
 export const sides = ['left', 'right'] as const;
-export type Side = (typeof sides)[number];
+export type RangeSide = (typeof sides)[number];
 
 /**
  * An index of the key ranges of this store's shards, by keyspace and in key order. It finds the shard that
@@ -48,7 +48,7 @@ export class LocalRanges {
   }
 
   /** The shard here that shares this bound of a range. */
-  adjoining({ keyspaceId, startKey, endKey }: IndexedRange, side: Side): IndexedRange | undefined {
+  adjoining({ keyspaceId, startKey, endKey }: IndexedRange, side: RangeSide): IndexedRange | undefined {
     const bound = side === 'left' ? startKey : endKey;
     if (bound.length === 0) return undefined;
     const range = side === 'left' ? this.below(keyspaceId, bound) : this.find(keyspaceId, bound);

@@ -28,7 +28,7 @@ import {
 import { Contradictions } from './contradictions.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
-import { LocalRanges, type Side } from './held_ranges.js';
+import { LocalRanges, type RangeSide } from './held_ranges.js';
 import { type Tombstone, Tombstones } from './tombstones.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
@@ -201,7 +201,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** The running replica that shares this bound of a shard. */
-  findNeighbour(shard: Shard, side: Side): ShardStateMachine | undefined {
+  findNeighbour(shard: Shard, side: RangeSide): ShardStateMachine | undefined {
     const range = this.ranges.adjoining(shard, side);
     return range === undefined ? undefined : this.machine(range.shardId);
   }

@@ -5,7 +5,7 @@ import { mayAbsorb } from '../../src/model/shard_lifecycle.js';
 import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { type Side, sides } from './held_ranges.js';
+import { type RangeSide, sides } from './held_ranges.js';
 import type { Replicas } from './replicas.js';
 import { lookUpRecord, type RecordSource } from './shard_records.js';
 
@@ -144,7 +144,7 @@ export class StaleReplicas {
   }
 
   /** Whether the nearest adjoining replica that is not merged away itself may have merges left to apply. */
-  async #hasLaggingNeighbour(merged: ShardStateMachine, side: Side): Promise<boolean> {
+  async #hasLaggingNeighbour(merged: ShardStateMachine, side: RangeSide): Promise<boolean> {
     const { replicas } = this.#options;
     for (;;) {
       // Neighbours can absorb each other during a query, so each search starts at the merged replica.
