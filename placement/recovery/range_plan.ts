@@ -185,6 +185,7 @@ class KeyspacePlanner {
     const isRival = (other: SurveyedGroup): boolean =>
       this.#owners.isDisplaced(other) && other.shard.merge?.into === undefined;
     return (
+      group.forked.length > 0 ||
       this.#facts.gaps.hasLaterGap(shard) ||
       [...descriptors, ...this.#owners.listDescriptors(span)].some((other) => contradicts(other, shard)) ||
       this.#owners.listGroups(span).some(isRival)
@@ -266,11 +267,10 @@ class KeyspacePlanner {
     };
   }
 
-  /** A displaced shard can have a leader, so its stores would never find out that it is obsolete. */
+  /** Displaced and forked replicas can have a leader, so their stores would never find them obsolete. */
   #listDiscards(spans: readonly HexSpan[]): RangeRecovery['discards'] {
     return [...new Set(spans.flatMap((span) => this.#owners.listGroups(span)))]
-      .filter((group) => this.#owners.isDisplaced(group))
-      .flatMap(({ copies }) => copies)
+      .flatMap((group) => (this.#owners.isDisplaced(group) ? group.copies : group.forked))
       .filter(({ replica }) => !this.#chosenReplicaIds.has(replica.replicaId))
       .map(({ storeId, shard, replica }) => ({ storeId, shardId: shard.shardId, replicaId: replica.replicaId }));
   }

@@ -66,6 +66,9 @@ export function describeRecovery(range: RangeRecovery): string {
   if (action.kind === 'renew')
     clauses.push(action.startsTimeline ? 'replaces a lost history of its keys' : 'ends its merge');
   else if (!isWhole(range)) clauses.push(`supplies ${parts.map(describeSpan).join(' and ')}`);
-  for (const shardId of new Set(discards.map((one) => one.shardId))) clauses.push(`deletes shard ${shardId}`);
-  return clauses.join('; ');
+  for (const { shardId, storeId } of discards) {
+    const isMember = action.kind === 'renew' && shardId === range.from.shardId;
+    clauses.push(isMember ? `deletes the replica on store ${storeId}` : `deletes shard ${shardId}`);
+  }
+  return [...new Set(clauses)].join('; ');
 }

@@ -144,13 +144,20 @@ export class RecoveryDriver {
     const { action, from, keyspaceId, parts } = range;
     const keyspace = state.keyspaces.get(keyspaceId);
     if (keyspace === undefined || progress.isOutdated) return [];
-    const discards = range.discards
-      .filter(({ storeId, replicaId }) => !progress.discardedIds.has(replicaId) && !state.wasRemoved(storeId))
-      .map(({ storeId, ...value }): Order => ({ storeId, command: { $case: 'discardReplica', value } }));
+    const remaining = range.discards.filter(
+      ({ storeId, replicaId }) => !progress.discardedIds.has(replicaId) && !state.wasRemoved(storeId),
+    );
+    const discards = remaining.map(({ storeId, ...value }): Order => ({
+      storeId,
+      command: { $case: 'discardReplica', value },
+    }));
     const reported = parts.map((part) => state.shards.at(keyspaceId, toKeySpan(part).startKey));
     if (reported.every((shard) => shard !== undefined && shard.epoch.version >= epoch.version)) return discards;
 
     if (action.kind === 'renew') {
+      // A forked member goes first, because it may be the leader.
+      const forked = discards.filter((_, at) => remaining[at]?.shardId === shardId);
+      if (forked.length > 0) return forked;
       const { startsTimeline } = action;
       const value = { shardId, version: from.epoch.version, newEpoch: epoch, marks: parts[0]?.marks, startsTimeline };
       // Placement may reject the reports of this shard, and then does not know its leader.

@@ -31,6 +31,8 @@ export interface SurveyedGroup {
   readonly copies: readonly Copy[];
   /** The replicas that occupy a range on their stores, even if they are unusable. */
   readonly initialized: readonly Copy[];
+  /** The members of a serving group whose descriptors cannot have come from the log of the others. */
+  readonly forked: readonly Copy[];
   readonly canVote: (voter: Replica) => boolean;
   readonly term: number;
   readonly voters: number;
@@ -92,13 +94,27 @@ function describeGroup(
 
   const leaders = copies.filter(({ replica, shard }) => replica.isServing === true && hasMajority(shard, canVote));
   const led = findNewest(leaders.map(({ shard }) => shard));
-  if (led !== undefined) {
+  const leader = leaders.find(({ shard }) => shard === led);
+  if (leader !== undefined) {
+    const members = copies.filter((copy) => isAmong(leader.shard.replicas, copy));
+    // The history of most members wins, even against the leader, so that the shard keeps its majority.
+    const [forked = []] = [leader, ...members]
+      .map((reference) => members.filter((copy) => hasForked(copy, reference)))
+      .sort((a, b) => a.length - b.length);
     // A follower can apply an entry before its leader does.
-    const members = copies.filter((copy) => isAmong(led.replicas, copy));
-    return { ...group, status: 'serving', shard: findNewest([led, ...members.map(({ shard }) => shard)]) ?? led };
+    const agreeing = [leader, ...members].filter((copy) => !forked.includes(copy)).map(({ shard }) => shard);
+    return { ...group, status: 'serving', shard: findNewest(agreeing) ?? leader.shard, forked };
   }
   const status = initialized.some((copy) => mayWinElection(copy, copies, canVote)) ? 'electing' : 'lost';
-  return { ...group, status, shard: findNewest(applied) ?? latest };
+  return { ...group, status, shard: findNewest(applied) ?? latest, forked: [] };
+}
+
+/** A restore can repeat a term, and Raft then takes different entries at one position for the same. */
+function hasForked(member: Copy, other: Copy): boolean {
+  const ahead = member.replica.appliedIndex - other.replica.appliedIndex;
+  if (epochIsNewer(member.shard.epoch, other.shard.epoch)) return ahead <= 0;
+  if (epochIsNewer(other.shard.epoch, member.shard.epoch)) return ahead >= 0;
+  return !member.shard.startKey.equals(other.shard.startKey) || !member.shard.endKey.equals(other.shard.endKey);
 }
 
 /** A replica campaigns with the configuration that it has applied, whatever the others know. */

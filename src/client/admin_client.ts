@@ -588,9 +588,9 @@ export class AdminClient {
     await this.#call(MembersService.remove, { memberId, wait, force }, this.#limits(true, wait));
   }
 
-  /** Plans the recovery of the shards that lost their quorum with these stores. It changes nothing. */
+  /** Plans the recovery of unserved keys, given the lost stores, if any. It changes nothing. */
   async planRecovery(deadStoreIds: readonly number[]): Promise<Omit<RecoverPlanResponse, 'error'>> {
-    return this.#read(RecoverService.plan, { deadStoreIds: [...deadStoreIds] });
+    return this.#call(RecoverService.plan, { deadStoreIds: [...deadStoreIds] }, this.#policyLimits(true));
   }
 
   /**
@@ -605,7 +605,8 @@ export class AdminClient {
     confirmation: string,
     wait = false,
   ): Promise<Pick<RecoverApplyResponse, 'shards' | 'underWay'>> {
-    return this.#change(RecoverService.apply, { deadStoreIds: [...deadStoreIds], planId, confirmation, wait }, wait);
+    // Even without `wait`, placement surveys all stores several times.
+    return this.#change(RecoverService.apply, { deadStoreIds: [...deadStoreIds], planId, confirmation, wait }, true);
   }
 
   async recoveryStatus(): Promise<ShardRecoveryStatus[]> {

@@ -107,11 +107,11 @@ export class ReplicaRecovery {
   /** Proposes the renewal if this store leads the shard. Placement repeats it until a report shows it. */
   renew({ shardId, version, newEpoch, marks, startsTimeline }: RenewShard): TypedError | null {
     const { replicas, runtime, logger } = this.#options;
-    const current = this.#findVersion(shardId);
-    if (current > version) return current >= (newEpoch?.version ?? 0) ? null : outdatedError(shardId);
     const group = replicas.group(shardId);
     if (group === undefined) return shardNotFound(shardId);
     if (!group.isLeader()) return null;
+    const current = this.#findVersion(shardId);
+    if (current > version) return current >= (newEpoch?.version ?? 0) ? null : outdatedError(shardId);
     const value = { version, newEpoch, marks, timelineId: startsTimeline ? randomInt(runtime, 1, timelineIdEnd) : 0 };
     proposeAdmin(group, { $case: 'renew', value }, ({ status }) =>
       logger.warn({ shardId, newEpoch, status }, 'proposed a new version of a shard for a recovery'),

@@ -127,6 +127,21 @@ t.test('renews a serving shard that only the version of a gap contradicts', asyn
   t.strictSame(summarize(plan([], serving(createShard(1, '-', 1, [1, 2, 3])), { gaps })), ['renew 1@1 as 1:-']);
 });
 
+t.test('tells a follower with a forked history from one that is ahead of its leader', async (t) => {
+  const whole = createShard(1, '-', 1, [1, 2, 3]);
+  const left = createShard(1, '-c', 2, [1, 2, 3]);
+  const others = [...serving(whole).slice(0, 2), held(3, createShard(2, 'c-', 2, [1, 2, 3]))];
+  t.strictSame(summarize(plan([whole], [...others, held(3, left, { appliedIndex: 1 })])), []);
+  const ledByFork = [held(1, whole), held(2, whole), held(3, left, { isServing: true })];
+  t.strictSame(summarize(plan([whole], ledByFork)), ['renew 1@1 as 1:-'], 'the majority wins against the leader');
+  const found = plan([whole], [...others, held(3, left)]);
+  t.strictSame(summarize(found), ['renew 1@1 as 1:-']);
+  t.strictSame(
+    found.recoveries[0]?.record.range?.discards.map(({ replicaId }) => replicaId),
+    [13, 23],
+  );
+});
+
 t.test('does not thaw a source while its target may still absorb it', async (t) => {
   const target = createShard(1, '-c', 1, [1, 2, 4]);
   const source = freeze(createShard(2, 'c-', 2, [1, 2, 4]), target);
@@ -198,7 +213,9 @@ function createDisaster(random: Prng) {
   const live = storeIds.filter(() => random.chance(0.75));
   const copies = live.flatMap((storeId) =>
     pickMoment().flatMap((shard) =>
-      replicaOn(shard, storeId) === undefined ? [] : [{ ...held(storeId, shard), shard }],
+      replicaOn(shard, storeId) === undefined
+        ? []
+        : [{ ...held(storeId, shard, { appliedIndex: shard.epoch.version + shard.epoch.confVer }), shard }],
     ),
   );
   const isHeld = ({ replicaId }: { replicaId: number }): boolean =>

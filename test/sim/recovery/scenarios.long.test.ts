@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
-import { type Plan, RecoveryCluster } from './recovery_cluster.js';
+import { type Plan, RecoveryCluster, toCode } from './recovery_cluster.js';
 
 const keys = ['a', 'g', 'z'];
 
@@ -69,8 +69,20 @@ t.test('recovers both halves of a split that is only in the tail of the log', as
 });
 
 t.test('a replica that missed two splits supplies the keys around a healthy shard', async (t) => {
-  const { cluster, kv, split } = await start(5);
+  const { cluster, kv, left, split } = await start(5);
+  // The store stops while it has a range lock on all keys, which the recovery must divide.
+  const reporter = await cluster.newClient();
+  const report = reporter.raw.transaction(async (tx) =>
+    tx.add({ type: 'set', key: 'n', value: String(await tx.count()) }),
+  );
+  const ended = report.catch(toCode);
+  while (cluster.replica(1, left)?.locks.isEmpty !== false) await cluster.clock.advance(0.05);
+  const { index } = must(cluster.replica(1, left), 'the leader').applied;
+  while ((cluster.machine(3).raftLog?.group(left)?.lastIndex() ?? 0) < index) await cluster.clock.advance(0.05);
+  cluster.net.cut(cluster.machine(1).name, cluster.machine(3).name);
+  await cluster.run(ended);
   cluster.machine(3).kill();
+  cluster.net.healAll();
   await split('f');
   await split('c');
   const { shardId } = must(cluster.listShards()[1], 'the middle shard');
@@ -85,9 +97,17 @@ t.test('a replica that missed two splits supplies the keys around a healthy shar
     shards.map(({ detail }) => detail),
     ['supplies the keys from the start to 0x63 and the keys from 0x66 to 0x6d', ''],
   );
+  const countLocks = () =>
+    cluster
+      .listShards()
+      .slice(0, 3)
+      .map((shard) => cluster.replica(3, shard.shardId)?.locks.size ?? 0);
+  t.strictSame(countLocks(), [1, 0, 1]);
   cluster.machine(3).powerCut();
   await cluster.boot(cluster.machine(3));
+  t.strictSame(countLocks(), [1, 0, 1], 'both parts of the lock are on disk');
   await cluster.clock.advance(60_000);
+  t.strictSame(countLocks(), [0, 0, 0]);
   t.equal((await cluster.run(kv.get('d'))).value, 'later');
   t.equal((await cluster.run(kv.get('g'))).value, 'g', 'a client with old routes finds the new shard');
   await checkRecovered(t, cluster);

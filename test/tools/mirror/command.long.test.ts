@@ -47,6 +47,7 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   assertMatch(t, await run(atStandby, 'mirror run'), { code: 2, stderr: /SKERRY_SOURCE_PLACEMENT/ });
   assertMatch(t, await run(atStandby, 'mirror promote'), { code: 2, stderr: /if the source is lost, use --force/ });
   assertMatch(t, await run(atStandby, 'mirror stauts'), { code: 2, stderr: /unknown command 'stauts'.* status,/ });
+  assertMatch(t, await run(atStandby, 'recover plan'), { code: 0, stderr: /recovers 0 shards, cannot recover 0/ });
   assertMatch(t, await run(atStandby, 'recover plan --dead-stores 1,nowhere'), { code: 3, stderr: /host nowhere/ });
   assertMatch(t, await run(mirrorUser, 'mirror run'), { code: 6, stderr: /keeps no history/ });
   await run(atSource, 'keyspace history set orders --retain 1h');

@@ -24,7 +24,7 @@ const recoveryColumns: readonly Column<ShardRecovery>[] = [
   { title: 'VOTERS LEFT', value: (r) => `${r.votersLeft}/${r.voters}` },
   {
     title: 'KEEPS',
-    value: (r) => (r.keepsReplicas === true ? 'all replicas' : `replica ${r.replicaId} on store ${r.storeId}`),
+    value: (r) => (r.keepsReplicas === true ? 'its group' : `replica ${r.replicaId} on store ${r.storeId}`),
   },
   { title: 'LOG ENDS AT', value: (r) => `term ${r.lastTerm} index ${r.lastIndex}` },
   { title: 'LOSES', value: describeLoss },
