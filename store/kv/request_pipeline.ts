@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { Permissions } from '../../src/access/permissions.js';
 import {
   invalidArgument,
@@ -140,9 +141,14 @@ export class RequestPipeline {
     if (!routedByEpoch(op, getEpoch(machine.shard))) {
       return authorizeRoutes(permissions, machine.shard) ?? epochError(replicas, machine);
     }
-    if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
     const group = replicas.group(op.shardId);
     if (group === undefined) return leaderError(machine, group);
+    if (machine.isMerging) {
+      // A client retries a busy store, and only the leader is sure to learn that the merge has ended.
+      if (group.isLeader()) return serverIsBusy('shard_merging', busyRetryAfterMs);
+      markReached('merging-follower-redirects');
+      return leaderError(machine, group);
+    }
     if (!group.isLeader() && (operation?.isLeaderOnly === true || readsAtLeader(op))) {
       return this.#forwardToLeader(operation, op, machine, group, caller, permissions);
     }

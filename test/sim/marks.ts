@@ -30,6 +30,7 @@ export const scenarioOfMark = {
   'merge-inherits-locks': 'mergeMeetsLocks',
   'merge-requests-target-leadership': 'mergeWithLostSource',
   'merge-rolled-back': 'mergeWithLostSource',
+  'merging-follower-redirects': 'mergingLeaderIsCutOff',
   'split-inherits-locks': 'splitMeetsLocks',
   'stale-replica-destroyed': 'memberIsDestroyed',
   // Sessions

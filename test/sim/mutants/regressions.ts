@@ -31,6 +31,16 @@ export const regressions: readonly Regression[] = [
     foundBy: { scenario: 'mergeWithLostSource' },
   },
   {
+    name: 'merging-follower-is-busy',
+    area: 'merge',
+    file: 'store/kv/request_pipeline.js',
+    find: "markReached('merging-follower-redirects');",
+    replace: "return serverIsBusy('shard_merging', busyRetryAfterMs);",
+    about: 'an isolated store with the source of a merge keeps its clients from finding the new leader',
+    mark: 'merging-follower-redirects',
+    foundBy: { scenario: 'mergingLeaderIsCutOff' },
+  },
+  {
     name: 'record-deleted-first',
     area: 'transactions',
     file: 'store/transactions/lock_resolver.js',

@@ -21,6 +21,7 @@ import { appendsAreDuplicated, laggardCampaigns, leaderIsCutOff, transferIsLost 
 import {
   boundedReadsSpanSplit,
   mergeWithLostSource,
+  mergingLeaderIsCutOff,
   moveToHungStore,
   storeMissesSplit,
   watcherMissesDelete,
@@ -64,6 +65,7 @@ const scenarios = {
   repairAfterWrongTime,
   moveToHungStore,
   mergeWithLostSource,
+  mergingLeaderIsCutOff,
   commitAcrossPartition,
   frontendCloses,
   locksFromTheFuture,

@@ -1,6 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { toError } from '../../../src/base/thrown.js';
-import { SafetyError } from '../verdict.js';
+import { LivenessError, SafetyError } from '../verdict.js';
 import { SimClient } from '../workload.js';
 import {
   catchMoment,
@@ -123,6 +123,34 @@ export async function mergeWithLostSource(stage: Stage): Promise<void> {
   follower.resume();
   await moveLeader(cluster, target, follower);
   await expectRecovery(cluster, () => (isMerging() ? 'the source of a merge still serves nothing' : null));
+}
+
+/**
+ * The leader of a prepared source is cut off from the other servers, which roll the merge back. Its clients
+ * still reach it, and must find the new leader.
+ */
+export async function mergingLeaderIsCutOff(stage: Stage): Promise<void> {
+  const { cluster, admin, client, kv, leader } = stage;
+  const { clock, net } = cluster;
+  await pauseBalancing(stage);
+  const { left: target, right: source, follower } = await splitInTwo(stage);
+  for (const shard of [target, source]) await moveLeader(cluster, shard, leader);
+  await clock.resolve(kv.set('second', 1));
+  // The merge cannot be committed while a replica lacks the source's last entry.
+  follower.pause();
+  await clock.resolve(admin.mergeShards({ shardId: source.shardId, targetShardId: target.shardId, wait: false }));
+  const isMerging = (): boolean => leader.store?.replicas.machine(source.shardId)?.isMerging === true;
+  await catchMoment(cluster, isMerging, 'the merge is prepared');
+  // Placement would otherwise announce the new leader to a client that watches the routes.
+  for (const { name } of cluster.placements) net.cut(name, client.name);
+  for (const { name } of cluster.machines.filter((other) => other !== leader)) {
+    net.cut(name, leader.name);
+    net.cut(leader.name, name);
+  }
+  follower.resume();
+  const entry = await clock.resolve(orNull(kv.get('second')));
+  if (entry === null) throw new LivenessError('a client stays with a store that has missed the end of a merge');
+  net.healAll();
 }
 
 /** An entry is deleted while its watcher is paused and has lost its connection. */
