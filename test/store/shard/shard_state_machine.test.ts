@@ -84,7 +84,7 @@ t.test('a key outside the shard’s current range fails the whole command', asyn
 
 t.test('a replica stops at a command that it does not know, and writes nothing of that entry', async (t) => {
   const junk = Buffer.from([0x2a, 0xff]);
-  const laterAdminCommand = Buffer.from([(15 << 3) | 2, 1, 0]);
+  const laterAdminCommand = Buffer.from([0xc2, 0x3e, 1, 0]); // Field 1000, with one byte.
   const unknown = [
     { kind: 'write', bytes: junk },
     { kind: 'admin', bytes: junk },
