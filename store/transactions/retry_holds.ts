@@ -29,6 +29,8 @@ interface Hold extends DeadlineEntry {
   /** Set once it has joined the shard's queue. */
   release?: () => void;
   grantedMs?: number;
+  /** How long it had lasted when its time started again. */
+  extendedByMs?: number;
 }
 
 /** How one writer has fared on one key. It expires when the writer stops retrying. */
@@ -80,9 +82,10 @@ export class RetryHolds {
     // A second hold, under another one of the keys, would wait for the first.
     const record = holder ?? this.#getRecord(attempt);
     if (record === null || !this.#countLoss(record, attempt)) respond(false);
-    // The hold continues, because a write that was already in the log may have caused this loss.
-    else if (record.holds[0]?.grantedMs !== undefined) respond(true);
-    else {
+    else if (record.holds[0]?.grantedMs !== undefined) {
+      this.#extend(record, record.holds[0]);
+      respond(true);
+    } else {
       const hold: Hold = { ...notInWheel, attempt, respond, expire: () => this.#expire(record, hold) };
       // The caller needs the rest of its time for the retry.
       this.#deadlines.add(hold, Math.min(this.#deadlines.leftMs(call) / 2, retryHoldWaitMsMax));
@@ -144,9 +147,17 @@ export class RetryHolds {
     });
   }
 
+  /** A write that was already in the log can defeat the first retry, so a hold has time for a second one. */
+  #extend({ holdMs }: LossRecord, hold: Hold): void {
+    if (hold.grantedMs === undefined || hold.extendedByMs !== undefined) return;
+    hold.extendedByMs = this.#runtime.nowMs() - hold.grantedMs;
+    this.#deadlines.remove(hold);
+    this.#deadlines.add(hold, holdMs);
+  }
+
   #expire(record: LossRecord, hold: Hold): void {
     if (hold.grantedMs !== undefined) {
-      this.#pause(record, record.holdMs);
+      this.#pause(record, record.holdMs + (hold.extendedByMs ?? 0));
       record.losses = 0;
       record.holdMs = Math.min(2 * record.holdMs, retryHoldMsMax);
     }
