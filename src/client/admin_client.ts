@@ -605,8 +605,8 @@ export class AdminClient {
     confirmation: string,
     wait = false,
   ): Promise<Pick<RecoverApplyResponse, 'shards' | 'underWay'>> {
-    // Even without `wait`, placement surveys all stores several times.
-    return this.#change(RecoverService.apply, { deadStoreIds: [...deadStoreIds], planId, confirmation, wait }, true);
+    const limits = wait ? this.#limits(false, true) : this.#policyLimits(false);
+    return this.#call(RecoverService.apply, { deadStoreIds: [...deadStoreIds], planId, confirmation, wait }, limits);
   }
 
   async recoveryStatus(): Promise<ShardRecoveryStatus[]> {
