@@ -93,6 +93,12 @@ export class KeyOwners {
     return [...new Set(this.#segments.within(span).flatMap(({ groups }) => groups))];
   }
 
+  /** A forked member can have keys that its group lacks. */
+  listForked(span: HexSpan): Copy[] {
+    const replicas = this.#segments.within(span).flatMap((segment) => segment.replicas);
+    return replicas.filter((copy) => this.#groups.get(copy.shard.shardId)?.forked.includes(copy));
+  }
+
   listDescriptors(span: HexSpan): ShardRecord[] {
     return this.#segments.within(span).flatMap(({ descriptors }) => descriptors);
   }

@@ -228,7 +228,14 @@ class KeyspacePlanner {
       marks: this.#mark(shard, span, version),
     }));
     const from = { shardId, replicaId, epoch };
-    const range = { keyspaceId, ...toHexSpan(shard), action, from, parts, discards: this.#listDiscards(spans) };
+    const range = {
+      keyspaceId,
+      ...toHexSpan(shard),
+      action,
+      from,
+      parts,
+      discards: this.#listDiscards(toHexSpan(shard)),
+    };
 
     const known = this.#facts.lastKnown(shardId);
     const before = this.#pending.get(shardId);
@@ -267,10 +274,15 @@ class KeyspacePlanner {
     };
   }
 
-  /** Displaced and forked replicas can have a leader, so their stores would never find them obsolete. */
-  #listDiscards(spans: readonly HexSpan[]): RangeRecovery['discards'] {
-    return [...new Set(spans.flatMap((span) => this.#owners.listGroups(span)))]
-      .flatMap((group) => (this.#owners.isDisplaced(group) ? group.copies : group.forked))
+  /**
+   * Displaced and forked replicas can have a leader, so their stores would never find them obsolete. The span
+   * includes the keys that a replica gives up, because their deletion can unblock a displaced shard.
+   */
+  #listDiscards(span: HexSpan): RangeRecovery['discards'] {
+    const obsolete = this.#owners
+      .listGroups(span)
+      .flatMap((group) => (this.#owners.isDisplaced(group) ? group.copies : group.forked));
+    return [...new Set([...obsolete, ...this.#owners.listForked(span)])]
       .filter(({ replica }) => !this.#chosenReplicaIds.has(replica.replicaId))
       .map(({ storeId, shard, replica }) => ({ storeId, shardId: shard.shardId, replicaId: replica.replicaId }));
   }

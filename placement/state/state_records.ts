@@ -125,7 +125,7 @@ export interface RangeRecovery extends KeyspaceSpan {
   readonly from: { readonly shardId: number; readonly replicaId: number; readonly epoch: Epoch };
   /** The resulting shards, in key order. */
   readonly parts: readonly RecoveredPart[];
-  /** The replicas of displaced shards that overlap the parts, and the forked members of a renewed shard. */
+  /** The replicas of displaced shards and the forked members that overlap the span. */
   readonly discards: readonly { readonly storeId: number; readonly shardId: number; readonly replicaId: number }[];
 }
 
