@@ -6,11 +6,19 @@ import { getMarks, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import type { GapTable } from '../state/gap_table.js';
 import { type HexSpan, toHexSpan } from '../state/hex_spans.js';
+import { epochIsNewer } from '../state/state_records.js';
 import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from '../state/state_records.js';
 import { KeyOwners } from './key_owners.js';
 import { describeSpan, unassignedId } from './range_records.js';
 import type { RecoveryInput, RecoveryPlan, ShardRecovery, Unrecoverable } from './recovery_plan.js';
-import { type Copy, findGroups, type GroupFacts, newestLogFirst, type SurveyedGroup } from './shard_groups.js';
+import {
+  type Copy,
+  findGroups,
+  type GroupFacts,
+  hasMajority,
+  newestLogFirst,
+  type SurveyedGroup,
+} from './shard_groups.js';
 
 /**
  * Plans an unsafe recovery by key range (`skerry recover`, INV-47). The surviving replicas may be from before
@@ -25,7 +33,8 @@ import { type Copy, findGroups, type GroupFacts, newestLogFirst, type SurveyedGr
  * 2. Every other key goes to the replica with the highest version, and then the most up-to-date log. That
  *    replica is *restarted* alone, without a prepared merge, as one shard for each run of its keys.
  * 3. A serving shard is *renewed* through its own log if a descriptor from a lost history contradicts it, or
- *    if it waits for a merge that nothing will decide. It keeps its members and writes.
+ *    if it waits for a merge that nothing will decide. It keeps its members and writes. If its majority
+ *    depends on a forked member, it is restarted instead.
  *
  * Both steps give a version above all known ones, so placement drops the records that contradict the result,
  * and the stores delete the replicas that were not chosen. A step could thus destroy the older replica that
@@ -170,12 +179,23 @@ class KeyspacePlanner {
     if (this.#owners.findOpenTarget(shard) !== undefined) return null;
     const startsTimeline = this.#isContradicted(group);
     if (!startsTimeline && !this.#isStuck(shard)) return null;
+    const spans = [toHexSpan(shard)];
+    const forkedIds = group.forked.map(({ replica }) => replica.replicaId);
+    // Forked members are deleted first, and the others could then not commit the renewal.
+    if (
+      forkedIds.length > 0 &&
+      !hasMajority(shard, (voter) => group.canVote(voter) && !forkedIds.includes(voter.replicaId))
+    ) {
+      const best = copies.find((one) => !group.forked.includes(one) && !epochIsNewer(shard.epoch, one.shard.epoch));
+      const action = { kind: 'restart', isDisplaced: true } as const;
+      return { group, copy: must(best, 'a replica with the descriptor of its shard'), action, spans, keepsId: true };
+    }
     const copy = must(
       copies.find((one) => one.shard === shard),
       'a serving shard has the descriptor of a replica',
     );
     const action = { kind: 'renew', startsTimeline, storeIds: shard.replicas.map(({ storeId }) => storeId) } as const;
-    return { group, copy, action, spans: [toHexSpan(shard)], keepsId: true };
+    return { group, copy, action, spans, keepsId: true };
   }
 
   /** Whether there is a trace of a history of the shard's keys that its log does not continue. */

@@ -67,7 +67,7 @@ export function describeRecovery(range: RangeRecovery): string {
     clauses.push(action.startsTimeline ? 'replaces a lost history of its keys' : 'ends its merge');
   else if (!isWhole(range)) clauses.push(`supplies ${parts.map(describeSpan).join(' and ')}`);
   for (const { shardId, storeId } of discards) {
-    const isMember = action.kind === 'renew' && shardId === range.from.shardId;
+    const isMember = shardId === parts[0]?.shardId;
     clauses.push(isMember ? `deletes the replica on store ${storeId}` : `deletes shard ${shardId}`);
   }
   return [...new Set(clauses)].join('; ');

@@ -142,6 +142,14 @@ t.test('tells a follower with a forked history from one that is ahead of its lea
   );
 });
 
+t.test('restarts a shard whose majority depends on a forked member', async (t) => {
+  const whole = createShard(1, '-', 1, [1, 2, 3]);
+  const forked = held(3, createShard(1, '-c', 2, [1, 2, 3]));
+  const found = plan([whole], [held(1, whole, { isServing: true }), held(2, whole, { unusable: true }), forked]);
+  t.strictSame(summarize(found), ['restart 1@1 as 1:-']);
+  t.strictSame(found.recoveries[0]?.record.range?.discards, [{ storeId: 3, shardId: 1, replicaId: 13 }]);
+});
+
 t.test('does not thaw a source while its target may still absorb it', async (t) => {
   const target = createShard(1, '-c', 1, [1, 2, 4]);
   const source = freeze(createShard(2, 'c-', 2, [1, 2, 4]), target);

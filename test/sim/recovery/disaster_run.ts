@@ -29,7 +29,8 @@ const plansMax = 4;
  * Splits, merges and moves shards while stores lag, and then loses two stores or restores all machines from
  * images of different times. It follows docs/recovery.md, sometimes with a power failure, and checks:
  *
- * - The recovery never makes two shards serve one key, and restarts no shard that serves alone.
+ * - The recovery never makes two shards serve one key, and restarts no shard that serves alone, unless
+ *   a restore has forked its members.
  * - Afterwards every key with a surviving copy is served by exactly one shard, which accepts writes.
  * - A write that all surviving copies had is still there, as is one that was accepted after the disaster.
  * - After a loss, all shards get three equal replicas again.
@@ -196,8 +197,13 @@ class DisasterRun {
       if (plan.shards.length === 0 && this.#plans.length > 0 && this.#areRemoved(deadStoreIds)) return;
       assert(this.#plans.push(plan) <= plansMax, 'the plans come to an end');
       const serving = overlaps.length > 0 ? [] : cluster.listServing().map(({ shardId }) => shardId);
+      const deletesForkedMember = (detail: string): boolean =>
+        deadStoreIds.length === 0 && detail.includes('deletes the replica on store');
       assert(
-        plan.shards.every(({ shardId, keepsReplicas }) => keepsReplicas === true || !serving.includes(shardId)),
+        plan.shards.every(
+          ({ shardId, keepsReplicas, detail = '' }) =>
+            keepsReplicas === true || !serving.includes(shardId) || deletesForkedMember(detail),
+        ),
         'no serving shard is restarted',
       );
 
