@@ -146,6 +146,7 @@ export const nightlyParts = {
       'frontends/redis/extremes.',
       'frontends/redis/random_pipelines.',
       'frontends/redis/rank_index.',
+      'sim/recovery/disasters.',
       'storage/rocksdb_metamorphic.',
       'tools/mirror/random_commands.',
     ],

@@ -21,7 +21,7 @@ interface Segment extends HexSpan {
  * - It is the frozen source of a committed merge, and a later replica of its keys survives.
  * - A restore has forked the history, and it contradicts a serving group. A serving group wins against one
  *   that does not serve, because it may have accepted writes since. Otherwise the later version wins.
- * - It can elect a leader but never commit, because later shards block the snapshots of its empty voters.
+ * - It can elect a leader but never commit, because other shards block the snapshots of its empty voters.
  */
 export class KeyOwners {
   readonly #segments: KeySegments<Segment>;
@@ -127,13 +127,21 @@ export class KeyOwners {
     );
   }
 
-  /** An older replica in the way does not count: it catches up, is deleted or restarts with fewer keys. */
+  /**
+   * An older replica in the way catches up, is deleted or restarts with fewer keys. It counts only if its
+   * lost shard was being merged into this one, because that restart waits for this shard in turn.
+   */
   #isBlocked({ shard, copies, canVote }: SurveyedGroup): boolean {
     if (copies.some(({ replica }) => replica.appliedIndex < replica.commitIndex)) return false;
+    const staysInTheWay = ({ shardId, epoch }: ShardRecord): boolean => {
+      const group = this.#groups.get(shardId);
+      const isWaiting = group?.status === 'lost' && this.findOpenTarget(group.shard)?.shard === shard;
+      return isWaiting || epoch.version >= shard.epoch.version;
+    };
     const blockedStoreIds = this.#segments
       .within(toHexSpan(shard))
       .flatMap(({ replicas }) => replicas)
-      .filter((other) => other.shard.shardId !== shard.shardId && other.shard.epoch.version >= shard.epoch.version)
+      .filter((other) => other.shard.shardId !== shard.shardId && staysInTheWay(other.shard))
       .map(({ storeId }) => storeId)
       .filter((storeId) => copies.every((copy) => copy.storeId !== storeId));
     return (

@@ -160,6 +160,16 @@ t.test('does not thaw a source while its target may still absorb it', async (t) 
   ]);
 });
 
+t.test('restarts a lost source and its target if each waits for the other', async (t) => {
+  const target = createShard(2, 'c-', 2, [1, 2, 3]);
+  const source = freeze(createShard(1, '-c', 3, [1, 2, 3]), target);
+  const unsplit = [1, 2].map((storeId) => held(storeId, createShard(1, '-', 1, [1, 2, 3]), { unusable: true }));
+  t.strictSame(summarize(plan([source, target], [...unsplit, held(3, source), held(3, target)])), [
+    'restart 2@3 as new:c-',
+    'restart 1@3 as 1:-c',
+  ]);
+});
+
 t.test('keeps an earlier choice until its store is lost too', async (t) => {
   const shard = createShard(1, '-', 1, [1, 2, 4, 5]);
   const pending = plan([shard], [held(1, shard)]).recoveries.map(({ record }) => record);
