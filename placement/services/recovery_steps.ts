@@ -159,7 +159,8 @@ function liveStores({ member, work }: LeaderContext, deadStoreIds: readonly numb
   for (const { storeId, state } of member.state.stores.all()) {
     if (state === 'tombstone' || deadStoreIds.includes(storeId)) continue;
     if (!work.view.isConnected(storeId) || !work.sessions.has(storeId)) {
-      const message = `store ${storeId} is not reachable: start it again, or add it to the list of dead stores`;
+      const remedy = 'start it, wait until it connects, or add it to the list of dead stores if it is lost';
+      const message = `store ${storeId} is not reachable: ${remedy}`;
       rejectPrecondition('STORE_SILENT', message);
     }
     liveStoreIds.push(storeId);
