@@ -55,7 +55,7 @@ function readClean(file) {
   const text = readCompiled(file);
   if (!file.startsWith('dist/src/gen/')) return text;
   // The compiler indents by four spaces, and the deeply nested generated code is half of the package.
-  if (file.endsWith('.js')) return text.replace(/^(?: {4})+/gm, (indent) => indent.slice(indent.length / 2));
+  if (file.endsWith('.js')) return text.replace(/^(?: {4})+/gm, (indent) => '\t'.repeat(indent.length / 4));
   // Remove the server-side declarations, which depend on the types of grpc-js.
   return text
     .replace(/^import [^;]*from '@grpc\/grpc-js';\n/m, '')
