@@ -22,7 +22,8 @@ t.test(`an upgrade from ${release} and its rollback finish prepared merges`, req
   await steps.command.text('cluster version hold');
   const options = { ...cluster.connection, timeoutMs: 120_000 };
   const [kv, admin] = [await connect(options), await AdminClient.connect(options)];
-  t.teardown(() => Promise.all([kv.close(), admin.close()]));
+  t.teardown(() => kv.close());
+  t.teardown(() => admin.close());
   await admin.setSettings({ 'pause.balancing': true });
 
   const listShards = async () =>
@@ -51,7 +52,9 @@ t.test(`an upgrade from ${release} and its rollback finish prepared merges`, req
     const merge = { shardId: must(source, 'a source').shardId, targetShardId: must(target, 'a target').shardId };
     const isFollower = ({ ready }: ServerProcess) => shards.every((one) => one.leaderStoreId !== ready.storeId);
     const follower = must(cluster.stores.find(isFollower), 'a store without leaders');
-    const resume = (): void => void (follower.running && process.kill(follower.pid, 'SIGCONT'));
+    const resume = (): void => {
+      if (follower.running) process.kill(follower.pid, 'SIGCONT');
+    };
     try {
       await eventually('the merge is prepared', async () => {
         process.kill(follower.pid, 'SIGSTOP');
