@@ -121,9 +121,9 @@ export function placementService(member: PlacementMember): PlacementServer {
       // that now holds that key.
       const { state } = member;
       const byKey = isBefore ? state.shards.before(keyspaceId, startKey) : state.shards.at(keyspaceId, startKey);
-      // One step of a recovery can delete the record of a shard that a later step restores.
-      const isRecovering = state.recoveries.get(shardId)?.range !== undefined;
-      const shard = byId ?? (isRecovering ? undefined : (state.shards.findMergeTarget(shardId) ?? byKey));
+      // A store would destroy a replica that looks merged away, although a recovery still needs its rows.
+      const isNeeded = (): boolean => [...state.recoveries.all()].some(({ range }) => range?.from.shardId === shardId);
+      const shard = byId ?? (isNeeded() ? undefined : (state.shards.findMergeTarget(shardId) ?? byKey));
       if (shard === undefined) {
         const owner = keyspaceId === 0 ? member.droppedShards.findKeyspace(shardId) : keyspaceId;
         throw new TypedFailure(state.wasDropped(owner) ? keyspaceNotFound('', owner) : shardNotFound(shardId));

@@ -18,3 +18,8 @@ for (const disaster of ['loss', 'restore'] as const) {
     },
   );
 }
+
+t.test('restores that once lost keys or stalled are recovered', async (t) => {
+  for (const seed of [3064, 3151, 400_100, 500_012])
+    t.equal((await simulateDisaster('restore', seed)).failure, null, `seed ${seed}`);
+});
