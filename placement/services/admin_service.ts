@@ -43,7 +43,8 @@ import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_s
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { catchUp, type UnaryContext, atLeader, type LeaderContext, local } from './unary.js';
 import { getLimits, setLimits } from './limits_service.js';
-import { checkRangeRules, checkPolicy, checkPolicyFits, getPolicy, setPolicy } from './policy_service.js';
+import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
+import { getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';

@@ -1,35 +1,14 @@
 import { plural } from '../../src/base/plural.js';
-import { rangePolicyName } from '../../src/model/range_policy.js';
-import { leaderPolicyVersion, rangePolicyVersion } from '../../src/model/cluster_version.js';
-import { hasRefinedRules, refinedRulesName } from '../../src/model/placement_policy.js';
-import { hostLabelKey } from '../../src/model/store_labels.js';
-import type {
-  GetKeyspacePolicyResponse,
-  LabelRule,
-  PlacementPolicy,
-  SetKeyspacePolicyRequest,
-} from '../../src/gen/skerry/v1/admin.js';
-import {
-  labelBytesMax,
-  labelsPerStoreMax,
-  leaderFallbacksMax,
-  neverLeadRulesMax,
-  replicaCountMax,
-  spreadLevelsMax,
-} from '../limits.js';
+import type { GetKeyspacePolicyResponse, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { type PlacementRules, plainRules, spreadDefault } from '../planning/rules/placement_rules.js';
+import { plainRules } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
-import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import type { Steps } from '../paced_work.js';
-import { nameRangeIn } from '../leader/keyspace_creation.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeSet } from '../state/state_records.js';
-import { rejectArgument } from '../typed_failure.js';
-import { checkRanges, checkRangeSpace, checkRuleCount } from './range_checks.js';
-import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
+import { checkRanges } from './range_checks.js';
+import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
 import type { LeaderContext } from './unary.js';
-import { requireClusterVersion } from './version_check.js';
 import { readRanges, writeRanges } from './encoded_ranges.js';
 
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
@@ -74,114 +53,4 @@ export function* getPolicy({ state }: PlacementMember, name: string): Steps<Omit
   const keyspace = state.keyspaces.findNamed(name);
   const ranges = yield* writeRanges(listRanges(keyspace));
   return { policy: keyspace.rules ?? plainRules(keyspace.replicaCount), ranges };
-}
-
-/**
- * Resolves a policy, and checks the rules that each of its ranges has after inheritance.
- * @throws TypedFailure that names the range
- */
-export function* checkRangeRules(
-  member: PlacementMember,
-  name: string,
-  base: PlacementRules,
-  ranges: RangeSet | undefined,
-): Steps<ResolvedPolicy> {
-  const resolved = new ResolvedPolicy(base, ranges);
-  if (ranges === undefined) return resolved;
-  requireClusterVersion(member.state, rangePolicyVersion, rangePolicyName);
-  checkRangeSpace(member.state, name, ranges);
-  checkRuleCount(resolved.distinct.size - 1);
-  yield ranges.list.length;
-  for (const [rules, range] of resolved.distinct) {
-    if (range === undefined) continue;
-    try {
-      checkPolicyFits(member, checkPolicy(rules));
-    } catch (error) {
-      throw nameRangeIn(error, range);
-    }
-    yield member.state.stores.size;
-  }
-  return resolved;
-}
-
-/** @throws TypedFailure InvalidArgument that names the field */
-export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules {
-  if (policy === undefined) return rejectArgument('policy', 'POLICY_MISSING', 'a policy is required');
-  const { voters, votersOn, spreadOver, leaderOn, learners } = policy;
-  const spread = policy.spread === '' ? spreadDefault : policy.spread;
-  if (voters < 1 || voters > replicaCountMax) {
-    rejectArgument('policy.voters', 'VOTERS_OUT_OF_RANGE', `a shard must have 1 to ${replicaCountMax} voters`);
-  }
-  if (spreadOver > voters) {
-    const message = 'spread_over must not exceed the number of voters';
-    rejectArgument('policy.spread_over', 'SPREAD_OUT_OF_RANGE', message);
-  }
-  const learnerCount = learners.reduce((sum, l) => sum + l.count, 0);
-  if (learners.some((l) => l.count < 1) || learnerCount > replicaCountMax) {
-    const message =
-      `a shard can have at most ${replicaCountMax} learners, ` + 'and each learner rule needs a count of at least 1';
-    rejectArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
-  }
-  for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);
-  return { voters, votersOn, spread, spreadOver, leaderOn, learners, ...checkRefinedRules(policy, spread) };
-}
-
-/** Returns the rules of cluster version 6 that the policy has. Empty lists are omitted. */
-function checkRefinedRules(policy: PlacementPolicy, spread: string): Partial<PlacementRules> {
-  const keys = policy.spreadWithin?.keys ?? [];
-  const fallbacks = policy.leaderFallbacks?.selectors ?? [];
-  const never = policy.neverLead?.selectors ?? [];
-  const levels = [spread, ...keys];
-  if (
-    levels.length > spreadLevelsMax ||
-    new Set(levels).size < levels.length ||
-    (keys.length > 0 && !levels.every(fits))
-  ) {
-    const message = `spread takes up to ${spreadLevelsMax} different labels, each of 1 to ${labelBytesMax} bytes`;
-    rejectArgument('policy.spread_within', 'SPREAD_LEVELS_INVALID', message);
-  }
-  if (levels.slice(0, -1).includes(hostLabelKey)) {
-    const message = 'nothing can be nested in host: list the labels from the outermost, as in [region, zone, host]';
-    rejectArgument('policy.spread_within', 'SPREAD_LEVELS_INVALID', message);
-  }
-  if (fallbacks.length > leaderFallbacksMax || never.length > neverLeadRulesMax) {
-    const message = `a policy can have at most ${leaderFallbacksMax + 1} leader preferences, and ${neverLeadRulesMax} entries in never_lead`;
-    rejectArgument('policy', 'TOO_MANY_RULES', message);
-  }
-  const selectors = [...(fallbacks.length > 0 ? [{ on: policy.leaderOn }] : []), ...fallbacks, ...never];
-  for (const { on } of selectors) {
-    if (on.length > 0) checkLabels(on);
-    else rejectArgument('policy', 'LABEL_INVALID', 'each entry of leader and never_lead needs at least one label');
-  }
-  return {
-    ...(keys.length > 0 && { spreadWithin: { keys } }),
-    ...(fallbacks.length > 0 && { leaderFallbacks: { selectors: fallbacks } }),
-    ...(never.length > 0 && { neverLead: { selectors: never } }),
-  };
-}
-
-/** @throws TypedFailure FailedPrecondition if the cluster's version or labels do not fit the rules */
-export function checkPolicyFits({ state }: PlacementMember, rules: PlacementRules): void {
-  if (hasRefinedRules(rules)) requireClusterVersion(state, leaderPolicyVersion, refinedRulesName);
-  const stores = [...state.stores.all()].filter((store) => store.state !== 'tombstone');
-  checkSpreadLabels(stores, rules);
-  checkLeaderLabels(stores, rules);
-}
-
-function fits(text: string): boolean {
-  return text !== '' && Buffer.byteLength(text, 'utf8') <= labelBytesMax;
-}
-
-function checkLabels(rules: readonly LabelRule[]): void {
-  for (const { key, values } of rules) {
-    if (!fits(key) || values.length === 0 || !values.every(fits)) {
-      rejectArgument(
-        'policy',
-        'LABEL_INVALID',
-        `a label rule needs a key and at least one value, each of 1 to ${labelBytesMax} bytes`,
-      );
-    }
-  }
-  if (rules.length > labelsPerStoreMax)
-    rejectArgument('policy', 'TOO_MANY_LABELS', `a rule can have at most ${labelsPerStoreMax} labels`);
 }

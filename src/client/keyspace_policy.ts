@@ -26,7 +26,7 @@ export interface PolicyRange extends RangeRules {
 
 const ruleNames = [
   ...['voters', 'votersOn', 'spread', 'spreadOver', 'spreadWithin'],
-  ...['leaderOn', 'leaderFallbacks', 'neverLead', 'learners'],
+  ...['leaderOn', 'leaderFallbacks', 'neverLead', 'learners', 'locations'],
 ];
 const rangeNames: ReadonlySet<string> = new Set(['prefix', 'start', 'end', ...ruleNames]);
 const policyNames: ReadonlySet<string> = new Set([...ruleNames, 'ranges']);

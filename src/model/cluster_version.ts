@@ -110,6 +110,9 @@ export const chainedRunVersion = 11;
 /** The first version in which no decision depends on a list of merges (shard_lifecycle.ts). */
 export const lifecycleVersion = 12;
 
+/** Policies can give numbers of voters per location, and exclude values of labels. */
+export const slotRulesVersion = 12;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

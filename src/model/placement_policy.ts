@@ -1,4 +1,5 @@
-import type { PlacementPolicy } from '../gen/skerry/v1/admin.js';
+import type { LabelRule, PlacementPolicy } from '../gen/skerry/v1/admin.js';
+import type { RangeRules } from './range_policy.js';
 
 /** Whether a policy has rules that need leaderPolicyVersion. Earlier servers would silently ignore them. */
 export function hasRefinedRules({ spreadWithin, leaderFallbacks, neverLead }: Readonly<PlacementPolicy>): boolean {
@@ -8,3 +9,18 @@ export function hasRefinedRules({ spreadWithin, leaderFallbacks, neverLead }: Re
 
 /** What error messages call those rules. */
 export const refinedRulesName = 'a policy with several leader preferences, never_lead or nested spread';
+
+/** Returns every set of labels that the rules name. */
+export function listSelectors(rules: RangeRules): (readonly LabelRule[])[] {
+  const { votersOn = [], leaderOn = [], leaderFallbacks, neverLead, learners, locations } = rules;
+  const lists = [locations?.rules, learners, leaderFallbacks?.selectors, neverLead?.selectors];
+  return [votersOn, leaderOn, ...lists.flatMap((list) => list?.map(({ on }) => on) ?? [])];
+}
+
+/** Whether a policy or a range has rules that need slotRulesVersion. */
+export function hasSlotRules(rules: RangeRules): boolean {
+  if ((rules.locations?.rules.length ?? 0) > 0) return true;
+  return listSelectors(rules).some((on) => on.some(({ excluded }) => excluded !== undefined));
+}
+
+export const slotRulesName = 'a policy with locations or excluded label values';

@@ -22,6 +22,7 @@ export function readRangeRules(range: RangePolicy): RangeRules {
     ...(leaderFallbacks && { leaderFallbacks }),
     ...(neverLead && { neverLead }),
     ...(learners && { learners: learners.rules }),
+    ...(range.locations && { locations: range.locations }),
   };
 }
 
@@ -42,6 +43,7 @@ export function toRangePolicy(
     leaderFallbacks: rules.leaderFallbacks,
     neverLead: rules.neverLead,
     learners: rules.learners && { rules: rules.learners },
+    locations: rules.locations,
   };
 }
 

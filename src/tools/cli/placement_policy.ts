@@ -14,6 +14,8 @@ import { describeYamlError, findGarbledText } from '../../base/config/yaml_text.
  *
  *     voters: 3
  *     on: { disk: ssd }              # labels required of every voter's store; a list matches any value
+ *     locations:                     # where some or all of the voters must be
+ *       - { count: 2, on: { region: { not: us } } }
  *     spread: { over: [region, zone], at_least: 3 }  # one label, or nested ones; at_least counts the first
  *     leader: [{ zone: a }, { zone: b }]             # one set of labels, or several in order of preference
  *     never_lead: { zone: c }                        # one set of labels, or several
@@ -23,9 +25,13 @@ import { describeYamlError, findGarbledText } from '../../base/config/yaml_text.
  *       - { prefix: [tenant, acme], on: { region: eu } }
  *       - { start: a, end: m, voters: 5 }
  */
+const labelValues = z.union([z.string(), z.array(z.string()).min(1)]);
 const labels = z.record(
   z.string(),
-  z.union([z.string(), z.array(z.string()).min(1)], 'must be text or a list of texts: put a number in quotes'),
+  z.union(
+    [labelValues, z.strictObject({ not: labelValues })],
+    'must be text or a list of texts: put a number in quotes',
+  ),
 );
 /** A union would hide the position of a mistake, so a single item is parsed as a list of one. */
 function oneOrMore<Item extends z.ZodType>(item: Item) {
@@ -33,7 +39,7 @@ function oneOrMore<Item extends z.ZodType>(item: Item) {
 }
 const voterCount = z.int().min(1).max(7);
 const spreadLabels = oneOrMore(z.string().min(1)).refine((keys) => keys.length > 0, 'must name a label');
-const learnerRules = z.array(z.strictObject({ count: z.int().min(1).default(1), on: labels.default({}) }));
+const countRules = z.array(z.strictObject({ count: z.int().min(1).default(1), on: labels.default({}) }));
 
 /** A key as the command line accepts it. A list is a tuple. */
 const keyText = z
@@ -65,7 +71,8 @@ const rangeSchema = z
     spread: z.strictObject({ over: spreadLabels.optional(), at_least: z.int().min(0).optional() }).optional(),
     leader: oneOrMore(labels).optional(),
     never_lead: oneOrMore(labels).optional(),
-    learners: learnerRules.optional(),
+    learners: countRules.optional(),
+    locations: countRules.optional(),
   })
   .refine(
     ({ prefix, start, end }) => (prefix === undefined) !== ((start ?? end) === undefined),
@@ -78,7 +85,8 @@ const schema = z.strictObject({
   spread: z.strictObject({ over: spreadLabels.default(['zone']), at_least: z.int().min(1).optional() }).prefault({}),
   leader: oneOrMore(labels).default([]),
   never_lead: oneOrMore(labels).default([]),
-  learners: learnerRules.default([]),
+  learners: countRules.default([]),
+  locations: countRules.default([]),
   ranges: z.array(rangeSchema).optional(),
 });
 
@@ -106,15 +114,16 @@ export function parsePolicy(text: string): KeyspacePolicy {
     });
     throw new PolicyError(problems.join('\n'));
   }
-  const { voters, on, spread, leader, never_lead: never, learners, ranges } = result.data;
+  const { voters, on, spread, leader, never_lead: never, learners, locations, ranges } = result.data;
   return {
     voters,
     votersOn: labelRules(on),
     ...toSpread(spread.over),
     spreadOver: spread.at_least ?? 0,
     ...toLeader(leader),
-    learners: toLearners(learners),
+    learners: toCounts(learners),
     ...(never.length > 0 && { neverLead: toSelectors(never) }),
+    ...(locations.length > 0 && { locations: { rules: toCounts(locations) } }),
     ...(ranges && { ranges: ranges.map(toRange) }),
   };
 }
@@ -122,7 +131,7 @@ export function parsePolicy(text: string): KeyspacePolicy {
 type Labels = z.output<typeof labels>;
 
 function toRange(range: z.output<typeof rangeSchema>): PolicyRange {
-  const { prefix, start, end, voters, on, spread, leader, never_lead: never, learners } = range;
+  const { prefix, start, end, voters, on, spread, leader, never_lead: never, learners, locations } = range;
   return {
     ...(prefix !== undefined && { prefix: Buffer.from(parseKeyPrefix(prefix)) }),
     ...(start !== undefined && { start: Buffer.from(parseKey(start)) }),
@@ -133,7 +142,8 @@ function toRange(range: z.output<typeof rangeSchema>): PolicyRange {
     ...(spread?.at_least !== undefined && { spreadOver: spread.at_least }),
     ...(leader && toLeader(leader)),
     ...(never && { neverLead: toSelectors(never) }),
-    ...(learners && { learners: toLearners(learners) }),
+    ...(learners && { learners: toCounts(learners) }),
+    ...(locations && { locations: { rules: toCounts(locations) } }),
   };
 }
 
@@ -145,8 +155,8 @@ function toLeader([preferred = {}, ...fallbacks]: readonly Labels[]) {
   return { leaderOn: labelRules(preferred), ...(fallbacks.length > 0 && { leaderFallbacks: toSelectors(fallbacks) }) };
 }
 
-function toLearners(learners: z.output<typeof learnerRules>) {
-  return learners.map(({ count, on }) => ({ count, on: labelRules(on) }));
+function toCounts(rules: z.output<typeof countRules>) {
+  return rules.map(({ count, on }) => ({ count, on: labelRules(on) }));
 }
 
 function toSelectors(all: readonly Labels[]): StoreSelectors {
@@ -179,10 +189,11 @@ function findLine(document: Document, lines: LineCounter, path: readonly Propert
 }
 
 function labelRules(provided: z.output<typeof labels>): LabelRule[] {
-  return Object.entries(provided).map(([key, values]) => ({
-    key,
-    values: typeof values === 'string' ? [values] : values,
-  }));
+  return Object.entries(provided).map(([key, values]) =>
+    typeof values === 'string' || Array.isArray(values)
+      ? { key, values: [values].flat() }
+      : { key, values: [], excluded: { values: [values.not].flat() } },
+  );
 }
 
 /** Converts a policy to the format that parsePolicy() reads, omitting empty settings. */
@@ -192,10 +203,11 @@ export function policyView(policy: KeyspacePolicy): Record<string, unknown> {
   return {
     voters: policy.voters,
     ...formatLabels('on', policy.votersOn),
+    ...(policy.locations && { locations: formatCounts(policy.locations.rules) }),
     spread: { over, ...(policy.spreadOver === 0 ? {} : { at_least: policy.spreadOver }) },
     ...formatLabels('leader', policy.leaderOn, policy.leaderFallbacks),
     ...formatLabels('never_lead', [], policy.neverLead),
-    ...(policy.learners.length === 0 ? {} : { learners: formatLearners(policy.learners) }),
+    ...(policy.learners.length === 0 ? {} : { learners: formatCounts(policy.learners) }),
     ...(ranges.length === 0 ? {} : { ranges: ranges.map(rangeView) }),
   };
 }
@@ -214,22 +226,25 @@ function rangeView(range: RangePolicy): Record<string, unknown> {
     ...(range.endKey.length > 0 && { end: formatKey(range.endKey) }),
     ...(voters !== undefined && { voters }),
     ...(votersOn && { on: {}, ...formatLabels('on', votersOn) }),
+    ...(range.locations && { locations: formatCounts(range.locations.rules) }),
     ...((spread ?? spreadOver) !== undefined && { spread: spreadView }),
     ...(leaderOn && { leader: [], ...formatLabels('leader', leaderOn, leaderFallbacks) }),
     ...(neverLead && { never_lead: [], ...formatLabels('never_lead', [], neverLead) }),
-    ...(learners && { learners: formatLearners(learners) }),
+    ...(learners && { learners: formatCounts(learners) }),
   };
 }
 
 function formatLabels(name: string, rules: readonly LabelRule[], more?: StoreSelectors): Record<string, unknown> {
   const toLabels = (one: readonly LabelRule[]): unknown =>
-    Object.fromEntries(one.map(({ key, values }) => [key, unwrap(values)]));
+    Object.fromEntries(
+      one.map(({ key, values, excluded }) => [key, excluded ? { not: unwrap(excluded.values) } : unwrap(values)]),
+    );
   const all = [rules, ...(more?.selectors.map(({ on }) => on) ?? [])].filter((one) => one.length > 0);
   return all.length === 0 ? {} : { [name]: unwrap(all.map(toLabels)) };
 }
 
-function formatLearners(learners: KeyspacePolicy['learners']): unknown[] {
-  return learners.map(({ count, on }) => ({ count, ...formatLabels('on', on) }));
+function formatCounts(rules: KeyspacePolicy['learners']): unknown[] {
+  return rules.map(({ count, on }) => ({ count, ...formatLabels('on', on) }));
 }
 
 function unwrap(items: readonly unknown[]): unknown {

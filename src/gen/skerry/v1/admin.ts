@@ -107,6 +107,8 @@ export interface Operator {
   source: string;
   /** Milliseconds since it finished. Absent while it is running. */
   endedAgeMs?: number | undefined;
+  /** The risks of a manual change, as in its dry run. Only the response that starts the operator has them. */
+  warnings?: Texts | undefined;
 }
 
 /**
@@ -251,6 +253,8 @@ export interface AddReplicaRequest {
   storeId: number;
   learner: boolean;
   wait: boolean;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
 }
 
 /** AddReplicaResponse names the operator. */
@@ -266,6 +270,8 @@ export interface MoveReplicaRequest {
   fromStoreId: number;
   toStoreId: number;
   wait: boolean;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
 }
 
 /** MoveReplicaResponse names the operator. */
@@ -280,6 +286,8 @@ export interface RemoveReplicaRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
 }
 
 /** RemoveReplicaResponse names the operator. */
@@ -296,6 +304,8 @@ export interface PlanReplicaChangeRequest {
   removeStoreId: number;
   /** Whether the added replica is a learner. */
   learner: boolean;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
 }
 
 /** PlanReplicaChangeResponse has the error with which the change would be rejected, or its steps. */
@@ -312,6 +322,8 @@ export interface PromoteLearnerRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
 }
 
 /** PromoteLearnerResponse names the operator. */
@@ -326,6 +338,8 @@ export interface TransferLeaderRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
 }
 
 /** TransferLeaderResponse names the operator. */
@@ -524,6 +538,8 @@ export interface WhyStoreResponse {
 export interface LabelRule {
   key: string;
   values: string[];
+  /** In place of `values`: the store must have another value, or lack the label. It needs cluster version 12. */
+  excluded?: Texts | undefined;
 }
 
 /** LearnerRule asks for learners on stores with these labels. */
@@ -551,6 +567,18 @@ export interface PlacementPolicy {
   leaderFallbacks?: StoreSelectors | undefined;
   /** Stores that match any of these lead only while no other voter can. */
   neverLead?: StoreSelectors | undefined;
+  /** Where some or all of the voters must be, in addition to voters_on. It needs cluster version 12. */
+  locations?: LocationRules | undefined;
+}
+
+/** LocationRules lists numbers of voters. Each voter counts for one rule, which has the form of a learner's. */
+export interface LocationRules {
+  rules: LearnerRule[];
+}
+
+/** Texts is a list that can be absent. */
+export interface Texts {
+  values: string[];
 }
 
 /** LabelKeys lists names of labels. */
@@ -598,6 +626,7 @@ export interface RangePolicy {
   leaderFallbacks?: StoreSelectors | undefined;
   neverLead?: StoreSelectors | undefined;
   learners?: LearnerRules | undefined;
+  locations?: LocationRules | undefined;
 }
 
 /** ReplicaOverrides lists overrides in the order of their keys. They do not overlap. */
@@ -940,6 +969,7 @@ function createBaseOperator(): Operator {
     reason: '',
     source: '',
     endedAgeMs: undefined,
+    warnings: undefined,
   };
 }
 
@@ -974,6 +1004,9 @@ export const Operator: MessageFns<Operator> = {
     }
     if (message.endedAgeMs !== undefined) {
       writer.uint32(80).uint64(message.endedAgeMs);
+    }
+    if (message.warnings !== undefined) {
+      Texts.encode(message.warnings, writer.uint32(114).fork()).join();
     }
     return writer;
   },
@@ -1071,6 +1104,14 @@ export const Operator: MessageFns<Operator> = {
             message.endedAgeMs = longToNumber(reader.uint64());
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.warnings = Texts.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1098,6 +1139,8 @@ export const Operator: MessageFns<Operator> = {
     message.reason = object.reason ?? '';
     message.source = object.source ?? '';
     message.endedAgeMs = object.endedAgeMs ?? undefined;
+    message.warnings =
+      object.warnings !== undefined && object.warnings !== null ? Texts.fromPartial(object.warnings) : undefined;
     return message;
   },
 };
@@ -2417,7 +2460,7 @@ export const MergeShardsResponse: MessageFns<MergeShardsResponse> = {
 };
 
 function createBaseAddReplicaRequest(): AddReplicaRequest {
-  return { clusterId: 0, shardId: 0, storeId: 0, learner: false, wait: false };
+  return { clusterId: 0, shardId: 0, storeId: 0, learner: false, wait: false, force: undefined };
 }
 
 export const AddReplicaRequest: MessageFns<AddReplicaRequest> = {
@@ -2436,6 +2479,9 @@ export const AddReplicaRequest: MessageFns<AddReplicaRequest> = {
     }
     if (message.wait !== false) {
       writer.uint32(40).bool(message.wait);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(72).bool(message.force);
     }
     return writer;
   },
@@ -2493,6 +2539,14 @@ export const AddReplicaRequest: MessageFns<AddReplicaRequest> = {
             message.wait = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2515,6 +2569,7 @@ export const AddReplicaRequest: MessageFns<AddReplicaRequest> = {
     message.storeId = object.storeId ?? 0;
     message.learner = object.learner ?? false;
     message.wait = object.wait ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -2588,7 +2643,7 @@ export const AddReplicaResponse: MessageFns<AddReplicaResponse> = {
 };
 
 function createBaseMoveReplicaRequest(): MoveReplicaRequest {
-  return { clusterId: 0, shardId: 0, fromStoreId: 0, toStoreId: 0, wait: false };
+  return { clusterId: 0, shardId: 0, fromStoreId: 0, toStoreId: 0, wait: false, force: undefined };
 }
 
 export const MoveReplicaRequest: MessageFns<MoveReplicaRequest> = {
@@ -2607,6 +2662,9 @@ export const MoveReplicaRequest: MessageFns<MoveReplicaRequest> = {
     }
     if (message.wait !== false) {
       writer.uint32(40).bool(message.wait);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(72).bool(message.force);
     }
     return writer;
   },
@@ -2664,6 +2722,14 @@ export const MoveReplicaRequest: MessageFns<MoveReplicaRequest> = {
             message.wait = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2686,6 +2752,7 @@ export const MoveReplicaRequest: MessageFns<MoveReplicaRequest> = {
     message.fromStoreId = object.fromStoreId ?? 0;
     message.toStoreId = object.toStoreId ?? 0;
     message.wait = object.wait ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -2759,7 +2826,7 @@ export const MoveReplicaResponse: MessageFns<MoveReplicaResponse> = {
 };
 
 function createBaseRemoveReplicaRequest(): RemoveReplicaRequest {
-  return { clusterId: 0, shardId: 0, storeId: 0, wait: false };
+  return { clusterId: 0, shardId: 0, storeId: 0, wait: false, force: undefined };
 }
 
 export const RemoveReplicaRequest: MessageFns<RemoveReplicaRequest> = {
@@ -2775,6 +2842,9 @@ export const RemoveReplicaRequest: MessageFns<RemoveReplicaRequest> = {
     }
     if (message.wait !== false) {
       writer.uint32(32).bool(message.wait);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(72).bool(message.force);
     }
     return writer;
   },
@@ -2824,6 +2894,14 @@ export const RemoveReplicaRequest: MessageFns<RemoveReplicaRequest> = {
             message.wait = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2845,6 +2923,7 @@ export const RemoveReplicaRequest: MessageFns<RemoveReplicaRequest> = {
     message.shardId = object.shardId ?? 0;
     message.storeId = object.storeId ?? 0;
     message.wait = object.wait ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -2918,7 +2997,7 @@ export const RemoveReplicaResponse: MessageFns<RemoveReplicaResponse> = {
 };
 
 function createBasePlanReplicaChangeRequest(): PlanReplicaChangeRequest {
-  return { clusterId: 0, shardId: 0, addStoreId: 0, removeStoreId: 0, learner: false };
+  return { clusterId: 0, shardId: 0, addStoreId: 0, removeStoreId: 0, learner: false, force: undefined };
 }
 
 export const PlanReplicaChangeRequest: MessageFns<PlanReplicaChangeRequest> = {
@@ -2937,6 +3016,9 @@ export const PlanReplicaChangeRequest: MessageFns<PlanReplicaChangeRequest> = {
     }
     if (message.learner !== false) {
       writer.uint32(40).bool(message.learner);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(72).bool(message.force);
     }
     return writer;
   },
@@ -2994,6 +3076,14 @@ export const PlanReplicaChangeRequest: MessageFns<PlanReplicaChangeRequest> = {
             message.learner = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3016,6 +3106,7 @@ export const PlanReplicaChangeRequest: MessageFns<PlanReplicaChangeRequest> = {
     message.addStoreId = object.addStoreId ?? 0;
     message.removeStoreId = object.removeStoreId ?? 0;
     message.learner = object.learner ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -3100,7 +3191,7 @@ export const PlanReplicaChangeResponse: MessageFns<PlanReplicaChangeResponse> = 
 };
 
 function createBasePromoteLearnerRequest(): PromoteLearnerRequest {
-  return { clusterId: 0, shardId: 0, storeId: 0, wait: false };
+  return { clusterId: 0, shardId: 0, storeId: 0, wait: false, force: undefined };
 }
 
 export const PromoteLearnerRequest: MessageFns<PromoteLearnerRequest> = {
@@ -3116,6 +3207,9 @@ export const PromoteLearnerRequest: MessageFns<PromoteLearnerRequest> = {
     }
     if (message.wait !== false) {
       writer.uint32(32).bool(message.wait);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(72).bool(message.force);
     }
     return writer;
   },
@@ -3165,6 +3259,14 @@ export const PromoteLearnerRequest: MessageFns<PromoteLearnerRequest> = {
             message.wait = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3186,6 +3288,7 @@ export const PromoteLearnerRequest: MessageFns<PromoteLearnerRequest> = {
     message.shardId = object.shardId ?? 0;
     message.storeId = object.storeId ?? 0;
     message.wait = object.wait ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -3259,7 +3362,7 @@ export const PromoteLearnerResponse: MessageFns<PromoteLearnerResponse> = {
 };
 
 function createBaseTransferLeaderRequest(): TransferLeaderRequest {
-  return { clusterId: 0, shardId: 0, storeId: 0, wait: false };
+  return { clusterId: 0, shardId: 0, storeId: 0, wait: false, force: undefined };
 }
 
 export const TransferLeaderRequest: MessageFns<TransferLeaderRequest> = {
@@ -3275,6 +3378,9 @@ export const TransferLeaderRequest: MessageFns<TransferLeaderRequest> = {
     }
     if (message.wait !== false) {
       writer.uint32(32).bool(message.wait);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(72).bool(message.force);
     }
     return writer;
   },
@@ -3324,6 +3430,14 @@ export const TransferLeaderRequest: MessageFns<TransferLeaderRequest> = {
             message.wait = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3345,6 +3459,7 @@ export const TransferLeaderRequest: MessageFns<TransferLeaderRequest> = {
     message.shardId = object.shardId ?? 0;
     message.storeId = object.storeId ?? 0;
     message.wait = object.wait ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -5247,7 +5362,7 @@ export const WhyStoreResponse: MessageFns<WhyStoreResponse> = {
 };
 
 function createBaseLabelRule(): LabelRule {
-  return { key: '', values: [] };
+  return { key: '', values: [], excluded: undefined };
 }
 
 export const LabelRule: MessageFns<LabelRule> = {
@@ -5257,6 +5372,9 @@ export const LabelRule: MessageFns<LabelRule> = {
     }
     for (const v of message.values) {
       writer.uint32(18).string(v!);
+    }
+    if (message.excluded !== undefined) {
+      Texts.encode(message.excluded, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -5290,6 +5408,14 @@ export const LabelRule: MessageFns<LabelRule> = {
             message.values.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.excluded = Texts.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5309,6 +5435,8 @@ export const LabelRule: MessageFns<LabelRule> = {
     const message = createBaseLabelRule();
     message.key = object.key ?? '';
     message.values = object.values?.map((e) => e) || [];
+    message.excluded =
+      object.excluded !== undefined && object.excluded !== null ? Texts.fromPartial(object.excluded) : undefined;
     return message;
   },
 };
@@ -5391,6 +5519,7 @@ function createBasePlacementPolicy(): PlacementPolicy {
     spreadWithin: undefined,
     leaderFallbacks: undefined,
     neverLead: undefined,
+    locations: undefined,
   };
 }
 
@@ -5422,6 +5551,9 @@ export const PlacementPolicy: MessageFns<PlacementPolicy> = {
     }
     if (message.neverLead !== undefined) {
       StoreSelectors.encode(message.neverLead, writer.uint32(74).fork()).join();
+    }
+    if (message.locations !== undefined) {
+      LocationRules.encode(message.locations, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -5511,6 +5643,14 @@ export const PlacementPolicy: MessageFns<PlacementPolicy> = {
             message.neverLead = StoreSelectors.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.locations = LocationRules.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5546,6 +5686,120 @@ export const PlacementPolicy: MessageFns<PlacementPolicy> = {
       object.neverLead !== undefined && object.neverLead !== null
         ? StoreSelectors.fromPartial(object.neverLead)
         : undefined;
+    message.locations =
+      object.locations !== undefined && object.locations !== null
+        ? LocationRules.fromPartial(object.locations)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseLocationRules(): LocationRules {
+  return { rules: [] };
+}
+
+export const LocationRules: MessageFns<LocationRules> = {
+  encode(message: LocationRules, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.rules) {
+      LearnerRule.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LocationRules {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLocationRules();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rules.push(LearnerRule.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LocationRules>): LocationRules {
+    return LocationRules.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LocationRules>): LocationRules {
+    const message = createBaseLocationRules();
+    message.rules = object.rules?.map((e) => LearnerRule.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTexts(): Texts {
+  return { values: [] };
+}
+
+export const Texts: MessageFns<Texts> = {
+  encode(message: Texts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.values) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Texts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTexts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.values.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Texts>): Texts {
+    return Texts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Texts>): Texts {
+    const message = createBaseTexts();
+    message.values = object.values?.map((e) => e) || [];
     return message;
   },
 };
@@ -5839,6 +6093,7 @@ function createBaseRangePolicy(): RangePolicy {
     leaderFallbacks: undefined,
     neverLead: undefined,
     learners: undefined,
+    locations: undefined,
   };
 }
 
@@ -5879,6 +6134,9 @@ export const RangePolicy: MessageFns<RangePolicy> = {
     }
     if (message.learners !== undefined) {
       LearnerRules.encode(message.learners, writer.uint32(98).fork()).join();
+    }
+    if (message.locations !== undefined) {
+      LocationRules.encode(message.locations, writer.uint32(106).fork()).join();
     }
     return writer;
   },
@@ -5992,6 +6250,14 @@ export const RangePolicy: MessageFns<RangePolicy> = {
             message.learners = LearnerRules.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.locations = LocationRules.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6037,6 +6303,10 @@ export const RangePolicy: MessageFns<RangePolicy> = {
         : undefined;
     message.learners =
       object.learners !== undefined && object.learners !== null ? LearnerRules.fromPartial(object.learners) : undefined;
+    message.locations =
+      object.locations !== undefined && object.locations !== null
+        ? LocationRules.fromPartial(object.locations)
+        : undefined;
     return message;
   },
 };
