@@ -89,6 +89,8 @@ export interface StoreActivity {
   delays?: StoreDelays | undefined;
   /** The parts of `errors`. Absent if there were none, or if the store is of release 0.3.0 or older. */
   errorCounts?: ErrorCounts | undefined;
+  /** The store's memory_bytes. Absent if the store is of release 0.5.0 or older. */
+  memoryBudgetBytes?: number | undefined;
 }
 
 /** ErrorCounts counts failed requests by the name of their detail in Error, such as diskFull. */
@@ -215,6 +217,8 @@ export interface StoreRates {
   /** 1 is one fully used core. */
   cpuCores: number;
   residentBytes: number;
+  /** The store's memory_bytes. Absent if the store is of release 0.5.0 or older. */
+  memoryBudgetBytes?: number | undefined;
 }
 
 /** ShardRates is the recent load of a shard, on all of its replicas. */
@@ -475,6 +479,7 @@ function createBaseStoreActivity(): StoreActivity {
     changeLogs: [],
     delays: undefined,
     errorCounts: undefined,
+    memoryBudgetBytes: undefined,
   };
 }
 
@@ -534,6 +539,9 @@ export const StoreActivity: MessageFns<StoreActivity> = {
     }
     if (message.errorCounts !== undefined) {
       ErrorCounts.encode(message.errorCounts, writer.uint32(242).fork()).join();
+    }
+    if (message.memoryBudgetBytes !== undefined) {
+      writer.uint32(320).uint64(message.memoryBudgetBytes);
     }
     return writer;
   },
@@ -697,6 +705,14 @@ export const StoreActivity: MessageFns<StoreActivity> = {
             message.errorCounts = ErrorCounts.decode(reader, reader.uint32());
             continue;
           }
+          case 40: {
+            if (tag !== 320) {
+              break;
+            }
+
+            message.memoryBudgetBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -736,6 +752,7 @@ export const StoreActivity: MessageFns<StoreActivity> = {
       object.errorCounts !== undefined && object.errorCounts !== null
         ? ErrorCounts.fromPartial(object.errorCounts)
         : undefined;
+    message.memoryBudgetBytes = object.memoryBudgetBytes ?? undefined;
     return message;
   },
 };
@@ -1738,6 +1755,7 @@ function createBaseStoreRates(): StoreRates {
     eventLoopLagP99Ms: 0,
     cpuCores: 0,
     residentBytes: 0,
+    memoryBudgetBytes: undefined,
   };
 }
 
@@ -1781,6 +1799,9 @@ export const StoreRates: MessageFns<StoreRates> = {
     }
     if (message.residentBytes !== 0) {
       writer.uint32(104).uint64(message.residentBytes);
+    }
+    if (message.memoryBudgetBytes !== undefined) {
+      writer.uint32(320).uint64(message.memoryBudgetBytes);
     }
     return writer;
   },
@@ -1902,6 +1923,14 @@ export const StoreRates: MessageFns<StoreRates> = {
             message.residentBytes = longToNumber(reader.uint64());
             continue;
           }
+          case 40: {
+            if (tag !== 320) {
+              break;
+            }
+
+            message.memoryBudgetBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1933,6 +1962,7 @@ export const StoreRates: MessageFns<StoreRates> = {
     message.eventLoopLagP99Ms = object.eventLoopLagP99Ms ?? 0;
     message.cpuCores = object.cpuCores ?? 0;
     message.residentBytes = object.residentBytes ?? 0;
+    message.memoryBudgetBytes = object.memoryBudgetBytes ?? undefined;
     return message;
   },
 };

@@ -43,6 +43,36 @@ export namespace OperatorState {
   export type UNRECOGNIZED = typeof OperatorState.UNRECOGNIZED;
 }
 
+/** CopyState says what the copies of a move, a drain or a policy are doing. */
+export const CopyState = {
+  UNSPECIFIED: 0,
+  /** WAITING - No snapshot is being sent: the copy is queued or blocked, or its store has not reported yet. */
+  WAITING: 1,
+  COPYING: 2,
+  /** STALLED - No data has arrived for several seconds. */
+  STALLED: 3,
+  /** INSTALLING - The data has arrived. The receiver is installing it or catching up with the log. */
+  INSTALLING: 4,
+  /** DONE - Nothing is left to copy. Steps that copy no data may remain. */
+  DONE: 5,
+  /** PAUSED - The setting pause.policy_moves holds back the remaining copies. */
+  PAUSED: 6,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type CopyState = (typeof CopyState)[keyof typeof CopyState];
+
+export namespace CopyState {
+  export type UNSPECIFIED = typeof CopyState.UNSPECIFIED;
+  export type WAITING = typeof CopyState.WAITING;
+  export type COPYING = typeof CopyState.COPYING;
+  export type STALLED = typeof CopyState.STALLED;
+  export type INSTALLING = typeof CopyState.INSTALLING;
+  export type DONE = typeof CopyState.DONE;
+  export type PAUSED = typeof CopyState.PAUSED;
+  export type UNRECOGNIZED = typeof CopyState.UNRECOGNIZED;
+}
+
 /** ReplicaCheckState is the result of a comparison of checksums for one replica. */
 export const ReplicaCheckState = {
   UNSPECIFIED: 0,
@@ -109,6 +139,35 @@ export interface Operator {
   endedAgeMs?: number | undefined;
   /** The risks of a manual change, as in its dry run. Only the response that starts the operator has them. */
   warnings?: Texts | undefined;
+  /** Absent if the operator copies no data, has failed, or finished under an earlier placement leader. */
+  progress?: CopyProgress | undefined;
+  /** The keyspace of the shard. Absent if it is no longer known. */
+  keyspace?: string | undefined;
+}
+
+/** CopyProgress is the progress of the snapshots that a move, a drain or a policy needs. */
+export interface CopyProgress {
+  state: CopyState;
+  /** The uncompressed bytes that the receivers have acknowledged. It drops if a snapshot starts again. */
+  copiedBytes: number;
+  /** An estimate until the data has arrived. It is never below copied_bytes. */
+  totalBytes: number;
+  /** The recent rate. Absent if it is not known. */
+  bytesPerS?: number | undefined;
+  /** The time until the data has arrived, without its installation. Absent if the rate is 0 or not known. */
+  remainingMs?: number | undefined;
+  /** How often the current leaders of the shards have started the running snapshots again. */
+  restarts: number;
+  /**
+   * True if a sender has not reported its bytes, as with release 0.5.0. Its copy counts as 0 bytes until it is
+   * complete, and then as the size of the shard.
+   */
+  estimated: boolean;
+  /**
+   * For a drain or a policy, when the count began. A new placement leader leaves the copies that finished before
+   * its election out of both copied_bytes and total_bytes.
+   */
+  sinceUnixMs?: number | undefined;
 }
 
 /**
@@ -412,6 +471,8 @@ export interface GetDrainResponse {
   bytesPerS: number;
   /** Absent if the rate is 0 or has not been measured for long enough. */
   remainingMs?: number | undefined;
+  /** Absent for maintenance, which copies no data. */
+  progress?: CopyProgress | undefined;
 }
 
 /** Schedule is something that placement does at certain times. */
@@ -708,6 +769,8 @@ export interface GetKeyspacePolicyResponse {
   policy: PlacementPolicy | undefined;
   /** In the order of their keys, and a wider range before those within it. Absent if there are none. */
   ranges?: RangePolicies | undefined;
+  /** The copies that the policy needs. */
+  progress?: CopyProgress | undefined;
 }
 
 /** SetKeyspaceLimitsRequest changes the limits that are present, and keeps the others. 0 removes a limit. */
@@ -970,6 +1033,8 @@ function createBaseOperator(): Operator {
     source: '',
     endedAgeMs: undefined,
     warnings: undefined,
+    progress: undefined,
+    keyspace: undefined,
   };
 }
 
@@ -1007,6 +1072,12 @@ export const Operator: MessageFns<Operator> = {
     }
     if (message.warnings !== undefined) {
       Texts.encode(message.warnings, writer.uint32(114).fork()).join();
+    }
+    if (message.progress !== undefined) {
+      CopyProgress.encode(message.progress, writer.uint32(162).fork()).join();
+    }
+    if (message.keyspace !== undefined) {
+      writer.uint32(170).string(message.keyspace);
     }
     return writer;
   },
@@ -1112,6 +1183,22 @@ export const Operator: MessageFns<Operator> = {
             message.warnings = Texts.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.progress = CopyProgress.decode(reader, reader.uint32());
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1141,6 +1228,157 @@ export const Operator: MessageFns<Operator> = {
     message.endedAgeMs = object.endedAgeMs ?? undefined;
     message.warnings =
       object.warnings !== undefined && object.warnings !== null ? Texts.fromPartial(object.warnings) : undefined;
+    message.progress =
+      object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
+    message.keyspace = object.keyspace ?? undefined;
+    return message;
+  },
+};
+
+function createBaseCopyProgress(): CopyProgress {
+  return {
+    state: 0,
+    copiedBytes: 0,
+    totalBytes: 0,
+    bytesPerS: undefined,
+    remainingMs: undefined,
+    restarts: 0,
+    estimated: false,
+    sinceUnixMs: undefined,
+  };
+}
+
+export const CopyProgress: MessageFns<CopyProgress> = {
+  encode(message: CopyProgress, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.state !== 0) {
+      writer.uint32(8).int32(message.state);
+    }
+    if (message.copiedBytes !== 0) {
+      writer.uint32(16).uint64(message.copiedBytes);
+    }
+    if (message.totalBytes !== 0) {
+      writer.uint32(24).uint64(message.totalBytes);
+    }
+    if (message.bytesPerS !== undefined) {
+      writer.uint32(33).double(message.bytesPerS);
+    }
+    if (message.remainingMs !== undefined) {
+      writer.uint32(40).uint64(message.remainingMs);
+    }
+    if (message.restarts !== 0) {
+      writer.uint32(48).uint32(message.restarts);
+    }
+    if (message.estimated !== false) {
+      writer.uint32(56).bool(message.estimated);
+    }
+    if (message.sinceUnixMs !== undefined) {
+      writer.uint32(64).uint64(message.sinceUnixMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CopyProgress {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCopyProgress();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.state = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.copiedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.totalBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.bytesPerS = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.remainingMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.restarts = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.estimated = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.sinceUnixMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CopyProgress>): CopyProgress {
+    return CopyProgress.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CopyProgress>): CopyProgress {
+    const message = createBaseCopyProgress();
+    message.state = object.state ?? 0;
+    message.copiedBytes = object.copiedBytes ?? 0;
+    message.totalBytes = object.totalBytes ?? 0;
+    message.bytesPerS = object.bytesPerS ?? undefined;
+    message.remainingMs = object.remainingMs ?? undefined;
+    message.restarts = object.restarts ?? 0;
+    message.estimated = object.estimated ?? false;
+    message.sinceUnixMs = object.sinceUnixMs ?? undefined;
     return message;
   },
 };
@@ -4013,6 +4251,7 @@ function createBaseGetDrainResponse(): GetDrainResponse {
     replicasPerS: 0,
     bytesPerS: 0,
     remainingMs: undefined,
+    progress: undefined,
   };
 }
 
@@ -4047,6 +4286,9 @@ export const GetDrainResponse: MessageFns<GetDrainResponse> = {
     }
     if (message.remainingMs !== undefined) {
       writer.uint32(80).uint64(message.remainingMs);
+    }
+    if (message.progress !== undefined) {
+      CopyProgress.encode(message.progress, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -4144,6 +4386,14 @@ export const GetDrainResponse: MessageFns<GetDrainResponse> = {
             message.remainingMs = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.progress = CopyProgress.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4171,6 +4421,8 @@ export const GetDrainResponse: MessageFns<GetDrainResponse> = {
     message.replicasPerS = object.replicasPerS ?? 0;
     message.bytesPerS = object.bytesPerS ?? 0;
     message.remainingMs = object.remainingMs ?? undefined;
+    message.progress =
+      object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
     return message;
   },
 };
@@ -7027,7 +7279,7 @@ export const GetKeyspacePolicyRequest: MessageFns<GetKeyspacePolicyRequest> = {
 };
 
 function createBaseGetKeyspacePolicyResponse(): GetKeyspacePolicyResponse {
-  return { error: undefined, policy: undefined, ranges: undefined };
+  return { error: undefined, policy: undefined, ranges: undefined, progress: undefined };
 }
 
 export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = {
@@ -7040,6 +7292,9 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
     }
     if (message.ranges !== undefined) {
       RangePolicies.encode(message.ranges, writer.uint32(26).fork()).join();
+    }
+    if (message.progress !== undefined) {
+      CopyProgress.encode(message.progress, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -7081,6 +7336,14 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
             message.ranges = RangePolicies.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.progress = CopyProgress.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7103,6 +7366,8 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
       object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
     message.ranges =
       object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
+    message.progress =
+      object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
     return message;
   },
 };

@@ -162,6 +162,8 @@ export interface StoreReport {
   links?: LinkReport | undefined;
   /** True if the store understands SplitShard.by_load. */
   splitsByLoad?: boolean | undefined;
+  /** True if the store sets ReplicaProgress.snapshot. */
+  reportsSnapshots?: boolean | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -233,6 +235,22 @@ export interface ReplicaProgress {
   /** True if the replica still needs a snapshot or is far behind in the log. */
   pending: boolean;
   matchIndex: number;
+  /** The snapshot that the leader is sending to the replica, or has sent recently. */
+  snapshot?: SnapshotProgress | undefined;
+}
+
+/** SnapshotProgress is the progress of a snapshot, as its sender sees it. */
+export interface SnapshotProgress {
+  /** The bytes that the receiver has acknowledged. */
+  bytes: number;
+  /** The rate over the last few seconds, or 0 if it has not been measured. */
+  bytesPerS: number;
+  /** True if the receiver has acknowledged nothing for several seconds. */
+  stalled: boolean;
+  /** True if the receiver has the whole snapshot. */
+  delivered: boolean;
+  /** The number of earlier attempts whose bytes were lost. */
+  restarts: number;
 }
 
 /** ShardReport is a shard heartbeat, sent by the leader's store only. */
@@ -1542,6 +1560,7 @@ function createBaseStoreReport(): StoreReport {
     contradicted: [],
     links: undefined,
     splitsByLoad: undefined,
+    reportsSnapshots: undefined,
   };
 }
 
@@ -1624,6 +1643,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.splitsByLoad !== undefined) {
       writer.uint32(480).bool(message.splitsByLoad);
+    }
+    if (message.reportsSnapshots !== undefined) {
+      writer.uint32(560).bool(message.reportsSnapshots);
     }
     return writer;
   },
@@ -1849,6 +1871,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.splitsByLoad = reader.bool();
             continue;
           }
+          case 70: {
+            if (tag !== 560) {
+              break;
+            }
+
+            message.reportsSnapshots = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1904,6 +1934,7 @@ export const StoreReport: MessageFns<StoreReport> = {
     message.links =
       object.links !== undefined && object.links !== null ? LinkReport.fromPartial(object.links) : undefined;
     message.splitsByLoad = object.splitsByLoad ?? undefined;
+    message.reportsSnapshots = object.reportsSnapshots ?? undefined;
     return message;
   },
 };
@@ -2447,7 +2478,7 @@ export const StoreLoad: MessageFns<StoreLoad> = {
 };
 
 function createBaseReplicaProgress(): ReplicaProgress {
-  return { replicaId: 0, down: false, pending: false, matchIndex: 0 };
+  return { replicaId: 0, down: false, pending: false, matchIndex: 0, snapshot: undefined };
 }
 
 export const ReplicaProgress: MessageFns<ReplicaProgress> = {
@@ -2463,6 +2494,9 @@ export const ReplicaProgress: MessageFns<ReplicaProgress> = {
     }
     if (message.matchIndex !== 0) {
       writer.uint32(32).uint64(message.matchIndex);
+    }
+    if (message.snapshot !== undefined) {
+      SnapshotProgress.encode(message.snapshot, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -2512,6 +2546,14 @@ export const ReplicaProgress: MessageFns<ReplicaProgress> = {
             message.matchIndex = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.snapshot = SnapshotProgress.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2533,6 +2575,113 @@ export const ReplicaProgress: MessageFns<ReplicaProgress> = {
     message.down = object.down ?? false;
     message.pending = object.pending ?? false;
     message.matchIndex = object.matchIndex ?? 0;
+    message.snapshot =
+      object.snapshot !== undefined && object.snapshot !== null
+        ? SnapshotProgress.fromPartial(object.snapshot)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseSnapshotProgress(): SnapshotProgress {
+  return { bytes: 0, bytesPerS: 0, stalled: false, delivered: false, restarts: 0 };
+}
+
+export const SnapshotProgress: MessageFns<SnapshotProgress> = {
+  encode(message: SnapshotProgress, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.bytes !== 0) {
+      writer.uint32(8).uint64(message.bytes);
+    }
+    if (message.bytesPerS !== 0) {
+      writer.uint32(17).double(message.bytesPerS);
+    }
+    if (message.stalled !== false) {
+      writer.uint32(24).bool(message.stalled);
+    }
+    if (message.delivered !== false) {
+      writer.uint32(32).bool(message.delivered);
+    }
+    if (message.restarts !== 0) {
+      writer.uint32(40).uint32(message.restarts);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SnapshotProgress {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSnapshotProgress();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.bytesPerS = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.stalled = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.delivered = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.restarts = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SnapshotProgress>): SnapshotProgress {
+    return SnapshotProgress.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SnapshotProgress>): SnapshotProgress {
+    const message = createBaseSnapshotProgress();
+    message.bytes = object.bytes ?? 0;
+    message.bytesPerS = object.bytesPerS ?? 0;
+    message.stalled = object.stalled ?? false;
+    message.delivered = object.delivered ?? false;
+    message.restarts = object.restarts ?? 0;
     return message;
   },
 };
