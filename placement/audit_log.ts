@@ -48,6 +48,9 @@ export function toAuditEntry(record: RangeDeleteRecord, storeId: number, keyspac
   return { time: new Date(timeMs).toISOString(), user, token: tokenId, call: 'Kv.DeleteRange', request, outcome };
 }
 
+/** The fields that hold a key as text. */
+const keyTextFields: ReadonlySet<string> = new Set(['prefixText', 'startText', 'endText']);
+
 /** Redacts a request for logging. Byte fields hold keys, values or hashes, so only their length is kept. */
 export function redactRequest(request: object): Record<string, unknown> {
   const redact = (value: unknown): unknown => {
@@ -58,6 +61,9 @@ export function redactRequest(request: object): Record<string, unknown> {
   return Object.fromEntries(
     Object.entries(request)
       .filter(([name]) => name !== 'clusterId')
-      .map(([name, value]) => [name, redact(value)]),
+      .map(([name, value]) => [
+        name,
+        redact(keyTextFields.has(name) && typeof value === 'string' ? Buffer.from(value) : value),
+      ]),
   );
 }

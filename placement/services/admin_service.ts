@@ -44,7 +44,9 @@ import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from '
 import { catchUp, type UnaryContext, atLeader, type LeaderContext, local } from './unary.js';
 import { getLimits, setLimits } from './limits_service.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
-import { getPolicy, setPolicy } from './policy_service.js';
+import { getPolicy } from './policy_service.js';
+import { checkRevisionVersion, removeRange, setPolicy, setRange } from './policy_edits.js';
+import { getPolicyStatus, locateKey } from './policy_status.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
@@ -145,7 +147,15 @@ export function adminService(member: PlacementMember): AdminServer {
   };
 }
 
-type PolicyCall = 'setKeyspacePolicy' | 'getKeyspacePolicy' | 'listReplicaOverrides' | 'removeReplicaOverrides';
+type PolicyCall =
+  | 'setKeyspacePolicy'
+  | 'setKeyspaceRange'
+  | 'removeKeyspaceRange'
+  | 'getPolicyStatus'
+  | 'locateKey'
+  | 'getKeyspacePolicy'
+  | 'listReplicaOverrides'
+  | 'removeReplicaOverrides';
 
 function policyCalls(member: PlacementMember): Pick<AdminServer, PolicyCall> {
   const methods = adminMethods;
@@ -155,8 +165,17 @@ function policyCalls(member: PlacementMember): Pick<AdminServer, PolicyCall> {
       methods.setKeyspacePolicy,
       (request, ctx) => setPolicy(ctx, request),
       'repeatable',
-      checkRangeVersion,
+      async (request, ctx) => {
+        await checkRangeVersion(request, ctx);
+        await checkRevisionVersion(request, ctx);
+      },
     ),
+    setKeyspaceRange: atLeader(member, methods.setKeyspaceRange, (request, ctx) => setRange(ctx, request)),
+    removeKeyspaceRange: atLeader(member, methods.removeKeyspaceRange, (request, ctx) => removeRange(ctx, request)),
+    getPolicyStatus: atLeader(member, methods.getPolicyStatus, (request, ctx) =>
+      member.paced.run(getPolicyStatus(ctx, request)),
+    ),
+    locateKey: atLeader(member, methods.locateKey, (request, ctx) => locateKey(ctx, request)),
     getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) =>
       member.paced.run(getPolicy(member, keyspace)),
     ),

@@ -88,7 +88,7 @@ function wrapEncoder<T extends WithRanges>(encode: (message: T) => Buffer, field
 
 /**
  * A server passes a reader that limits the number of elements, so the other fields are decoded with it.
- * Encoders write the ranges last. If they are elsewhere, they are decoded with the rest.
+ * Encoders write only optional scalars after the ranges. In any other order, all is decoded at once.
  */
 function wrapDecoder<T extends WithRanges>(
   codec: { decode(input: BinaryReader, length?: number): T },
@@ -96,16 +96,24 @@ function wrapDecoder<T extends WithRanges>(
 ): (input: Buffer | BinaryReader) => T {
   return (input) => {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    let last: { readonly start: number; readonly encoded: Uint8Array } | null = null;
+    let last: { readonly start: number; readonly end: number; readonly encoded: Uint8Array } | null = null;
     while (reader.len > eagerRangeBytesMax && reader.pos < reader.len) {
       const start = reader.pos;
       const [number, type] = reader.tag();
-      last = number === field && type === WireType.LengthDelimited ? { start, encoded: reader.bytes() } : null;
-      if (last === null) reader.skip(type, number);
+      if (number === field && type === WireType.LengthDelimited) {
+        const encoded = reader.bytes();
+        last = { start, end: reader.pos, encoded };
+      } else {
+        reader.skip(type, number);
+        if (number < field) last = null;
+      }
     }
     reader.pos = 0;
     if (last === null || last.encoded.length <= eagerRangeBytesMax) return codec.decode(reader);
-    return { ...codec.decode(reader, last.start), ranges: new EncodedRanges(last.encoded) };
+    const head = codec.decode(reader, last.start);
+    reader.pos = last.end;
+    const tail = Object.entries(codec.decode(reader)).filter(([name]) => head[name as keyof T] === undefined);
+    return { ...head, ...Object.fromEntries(tail), ranges: new EncodedRanges(last.encoded) };
   };
 }
 

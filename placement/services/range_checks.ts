@@ -17,6 +17,7 @@ import type { ClusterState } from '../state/cluster_state.js';
 import { endsEarlier, type HexSpan, isBeforeEnd, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import type { OverrideSpan, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
+import { readKeyField } from './key_field.js';
 
 /** Decoding and checking a range costs about as much as this many visits to a shard. */
 const workPerRange = 8;
@@ -39,7 +40,7 @@ export function* checkRanges(ranges: Iterable<RangePolicy>, partitioning: Partit
     }
     if (list.length === rangesMax)
       rejectArgument('ranges', 'TOO_MANY_RANGES', `a policy can have at most ${rangesMax} ranges: use wider prefixes`);
-    const span = checkKeys(range, list.length + 1);
+    const span = checkKeys(range, `range ${list.length + 1} of the policy`);
     const named = checkFields(readRangeRules(range), span);
     const text = JSON.stringify(named);
     const position = positions.get(text) ?? rules.push(named) - 1;
@@ -70,9 +71,12 @@ export function checkRuleCount(count: number): void {
   rejectArgument('ranges', 'TOO_MANY_RULES', `${problem}: let more of them share one`);
 }
 
-function checkKeys({ prefix, startKey, endKey }: RangePolicy, ordinal: number): KeySpan {
-  const reject = (reason: string, problem: string): never =>
-    rejectArgument('ranges', reason, `range ${ordinal} of the policy ${problem}`);
+/** `subject` names the range in errors. @throws TypedFailure InvalidArgument */
+export function checkKeys(range: RangePolicy, subject: string): KeySpan {
+  const prefix = readKeyField('prefix', range.prefix, range.prefixText);
+  const startKey = readKeyField('start', range.startKey, range.startText);
+  const endKey = readKeyField('end', range.endKey, range.endText);
+  const reject = (reason: string, problem: string): never => rejectArgument('ranges', reason, `${subject} ${problem}`);
   const hasBounds = startKey.length + endKey.length > 0;
   if (prefix.length > 0 && hasBounds) reject('RANGE_INVALID', 'has a prefix and bounds: remove one of them');
   if (prefix.length === 0 && !hasBounds) reject('RANGE_INVALID', 'needs a prefix, a start or an end that is not empty');

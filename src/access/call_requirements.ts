@@ -36,13 +36,13 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
     'cluster-read':
       'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores ' +
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests ' +
-      'GetSettings ListEvents PlanDrain ListReplicaOverrides',
+      'GetSettings ListEvents PlanDrain ListReplicaOverrides LocateKey',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
       'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits ReleaseShard SetSettings ' +
       'RemoveReplicaOverrides',
-    keyspace: 'GetKeyspacePolicy GetKeyspaceLimits',
-    keyspaceAdmin: 'CreateKeyspace DropKeyspace SetKeyspacePolicy',
+    keyspace: 'GetKeyspacePolicy GetPolicyStatus GetKeyspaceLimits',
+    keyspaceAdmin: 'CreateKeyspace DropKeyspace SetKeyspacePolicy SetKeyspaceRange RemoveKeyspaceRange',
   },
   Dashboard: { 'cluster-read': 'Look' },
   Debug: { cluster: 'Inspect' },

@@ -113,6 +113,9 @@ export const lifecycleVersion = 12;
 /** Policies can give numbers of voters per location, and exclude values of labels. */
 export const slotRulesVersion = 12;
 
+/** Every placement member serves the edits of single ranges, and checks a policy's expected revision. */
+export const policyEditVersion = 12;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

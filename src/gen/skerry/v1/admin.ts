@@ -120,6 +120,27 @@ export namespace VerifyOutcome {
   export type UNRECOGNIZED = typeof VerifyOutcome.UNRECOGNIZED;
 }
 
+/** PolicyState says whether keys are stored as their rules require. */
+export const PolicyState = {
+  UNSPECIFIED: 0,
+  MET: 1,
+  /** PENDING - Placement is working on it. */
+  PENDING: 2,
+  /** BLOCKED - Placement cannot continue at present. */
+  BLOCKED: 3,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type PolicyState = (typeof PolicyState)[keyof typeof PolicyState];
+
+export namespace PolicyState {
+  export type UNSPECIFIED = typeof PolicyState.UNSPECIFIED;
+  export type MET = typeof PolicyState.MET;
+  export type PENDING = typeof PolicyState.PENDING;
+  export type BLOCKED = typeof PolicyState.BLOCKED;
+  export type UNRECOGNIZED = typeof PolicyState.UNRECOGNIZED;
+}
+
 /** Operator is a planned change of one shard, made of steps. */
 export interface Operator {
   operatorId: number;
@@ -688,6 +709,13 @@ export interface RangePolicy {
   neverLead?: StoreSelectors | undefined;
   learners?: LearnerRules | undefined;
   locations?: LocationRules | undefined;
+  /**
+   * In a request, these can replace the three fields of bytes, which JSON tools read as base64. They take keys
+   * as the command line does, such as billing/ or ["tenant", "acme"].
+   */
+  prefixText?: string | undefined;
+  startText?: string | undefined;
+  endText?: string | undefined;
 }
 
 /** ReplicaOverrides lists overrides in the order of their keys. They do not overlap. */
@@ -749,12 +777,18 @@ export interface SetKeyspacePolicyRequest {
    * ranges cannot drop them. Ranges need cluster version 10.
    */
   ranges?: RangePolicies | undefined;
+  /**
+   * The call fails with FailedPrecondition POLICY_CHANGED unless the policy has this revision. It needs cluster
+   * version 12.
+   */
+  expectedRevision?: string | undefined;
 }
 
 /** SetKeyspacePolicyResponse has the changes that follow from the policy, one line per kind of change. */
 export interface SetKeyspacePolicyResponse {
   error: Error | undefined;
   changes: string[];
+  update?: PolicyUpdate | undefined;
 }
 
 /** GetKeyspacePolicyRequest names a keyspace. */
@@ -771,6 +805,119 @@ export interface GetKeyspacePolicyResponse {
   ranges?: RangePolicies | undefined;
   /** The copies that the policy needs. */
   progress?: CopyProgress | undefined;
+  /** Identifies the content of the policy and its ranges. Revisions have no order. */
+  revision?: string | undefined;
+}
+
+/** PolicyUpdate compares a policy with the one that it replaces. */
+export interface PolicyUpdate {
+  /** The revision of the policy after the call. A dry run leaves it as it is. */
+  revision: string;
+  /** One line for each range that is removed, changed or added, in this order. A long list ends with a count. */
+  differences: string[];
+}
+
+/** SetKeyspaceRangeRequest sets one range, and keeps the rest of the policy. */
+export interface SetKeyspaceRangeRequest {
+  clusterId: number;
+  keyspace: string;
+  range: RangePolicy | undefined;
+  /** These two are as in SetKeyspacePolicyRequest. */
+  plan: boolean;
+  expectedRevision?: string | undefined;
+}
+
+/** SetKeyspaceRangeResponse is like SetKeyspacePolicyResponse. */
+export interface SetKeyspaceRangeResponse {
+  error: Error | undefined;
+  changes: string[];
+  update: PolicyUpdate | undefined;
+}
+
+/** RemoveKeyspaceRangeRequest removes one range, and keeps the rest of the policy. */
+export interface RemoveKeyspaceRangeRequest {
+  clusterId: number;
+  keyspace: string;
+  /** Only its keys are used. The ranges within it remain. */
+  range: RangePolicy | undefined;
+  /** These two are as in SetKeyspacePolicyRequest. */
+  plan: boolean;
+  expectedRevision?: string | undefined;
+}
+
+/** RemoveKeyspaceRangeResponse is like SetKeyspacePolicyResponse. */
+export interface RemoveKeyspaceRangeResponse {
+  error: Error | undefined;
+  changes: string[];
+  update: PolicyUpdate | undefined;
+}
+
+/** GetPolicyStatusRequest names a keyspace, and selects a page of its ranges. */
+export interface GetPolicyStatusRequest {
+  clusterId: number;
+  keyspace: string;
+  /** The number of ranges to skip. */
+  offset: number;
+  /** Omits the ranges that are met. */
+  unmetOnly: boolean;
+}
+
+/** GetPolicyStatusResponse has the state of the whole keyspace, and a page of its ranges. */
+export interface GetPolicyStatusResponse {
+  error: Error | undefined;
+  revision: string;
+  /** The worst state of any range. */
+  state: PolicyState;
+  shards: number;
+  unmetShards: number;
+  /** Those of the unmet shards that are blocked. */
+  blockedShards: number;
+  /** In the order of GetKeyspacePolicy. The last one stands for the keys outside all ranges. */
+  ranges: RangeStatus[];
+  more: boolean;
+  progress?: CopyProgress | undefined;
+}
+
+/** RangeStatus describes the keys that a range governs, which excludes those of the ranges within it. */
+export interface RangeStatus {
+  /** For example, "prefix billing/". */
+  name: string;
+  /** A summary of its rules, with the inherited ones. */
+  rules: string;
+  state: PolicyState;
+  /** Why it is not met. */
+  detail: string;
+  shards: number;
+  /**
+   * Both are absent until its shards are split off and have reported, and for a user who has neither the grant
+   * cluster-read nor admin on the keyspace.
+   */
+  approximateBytes?: number | undefined;
+  approximateKeys?: number | undefined;
+}
+
+/** LocateKeyRequest has a key either as stored bytes, or as the command line accepts it. */
+export interface LocateKeyRequest {
+  clusterId: number;
+  keyspace: string;
+  key: Uint8Array;
+  keyText?: string | undefined;
+}
+
+/** LocateKeyResponse says where a key is, and where it should be. */
+export interface LocateKeyResponse {
+  error: Error | undefined;
+  shard: ShardStatus | undefined;
+  /** The stores of the shard's replicas. */
+  stores: Store[];
+  /** Where the rules come from, such as "prefix billing/ of keyspace orders". */
+  source: string;
+  /** The rules after inheritance and overrides, and their summary. */
+  policy: PlacementPolicy | undefined;
+  rules: string;
+  state: PolicyState;
+  /** Why the shard does not meet them. */
+  detail: string;
 }
 
 /** SetKeyspaceLimitsRequest changes the limits that are present, and keeps the others. 0 removes a limit. */
@@ -6346,6 +6493,9 @@ function createBaseRangePolicy(): RangePolicy {
     neverLead: undefined,
     learners: undefined,
     locations: undefined,
+    prefixText: undefined,
+    startText: undefined,
+    endText: undefined,
   };
 }
 
@@ -6389,6 +6539,15 @@ export const RangePolicy: MessageFns<RangePolicy> = {
     }
     if (message.locations !== undefined) {
       LocationRules.encode(message.locations, writer.uint32(106).fork()).join();
+    }
+    if (message.prefixText !== undefined) {
+      writer.uint32(162).string(message.prefixText);
+    }
+    if (message.startText !== undefined) {
+      writer.uint32(170).string(message.startText);
+    }
+    if (message.endText !== undefined) {
+      writer.uint32(178).string(message.endText);
     }
     return writer;
   },
@@ -6510,6 +6669,30 @@ export const RangePolicy: MessageFns<RangePolicy> = {
             message.locations = LocationRules.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.prefixText = reader.string();
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.startText = reader.string();
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.endText = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6559,6 +6742,9 @@ export const RangePolicy: MessageFns<RangePolicy> = {
       object.locations !== undefined && object.locations !== null
         ? LocationRules.fromPartial(object.locations)
         : undefined;
+    message.prefixText = object.prefixText ?? undefined;
+    message.startText = object.startText ?? undefined;
+    message.endText = object.endText ?? undefined;
     return message;
   },
 };
@@ -7040,7 +7226,7 @@ export const RemoveReplicaOverridesResponse: MessageFns<RemoveReplicaOverridesRe
 };
 
 function createBaseSetKeyspacePolicyRequest(): SetKeyspacePolicyRequest {
-  return { clusterId: 0, keyspace: '', policy: undefined, plan: false, ranges: undefined };
+  return { clusterId: 0, keyspace: '', policy: undefined, plan: false, ranges: undefined, expectedRevision: undefined };
 }
 
 export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
@@ -7059,6 +7245,9 @@ export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
     }
     if (message.ranges !== undefined) {
       RangePolicies.encode(message.ranges, writer.uint32(42).fork()).join();
+    }
+    if (message.expectedRevision !== undefined) {
+      writer.uint32(162).string(message.expectedRevision);
     }
     return writer;
   },
@@ -7116,6 +7305,14 @@ export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
             message.ranges = RangePolicies.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.expectedRevision = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7140,12 +7337,13 @@ export const SetKeyspacePolicyRequest: MessageFns<SetKeyspacePolicyRequest> = {
     message.plan = object.plan ?? false;
     message.ranges =
       object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
+    message.expectedRevision = object.expectedRevision ?? undefined;
     return message;
   },
 };
 
 function createBaseSetKeyspacePolicyResponse(): SetKeyspacePolicyResponse {
-  return { error: undefined, changes: [] };
+  return { error: undefined, changes: [], update: undefined };
 }
 
 export const SetKeyspacePolicyResponse: MessageFns<SetKeyspacePolicyResponse> = {
@@ -7155,6 +7353,9 @@ export const SetKeyspacePolicyResponse: MessageFns<SetKeyspacePolicyResponse> = 
     }
     for (const v of message.changes) {
       writer.uint32(18).string(v!);
+    }
+    if (message.update !== undefined) {
+      PolicyUpdate.encode(message.update, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -7188,6 +7389,14 @@ export const SetKeyspacePolicyResponse: MessageFns<SetKeyspacePolicyResponse> = 
             message.changes.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.update = PolicyUpdate.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7207,6 +7416,8 @@ export const SetKeyspacePolicyResponse: MessageFns<SetKeyspacePolicyResponse> = 
     const message = createBaseSetKeyspacePolicyResponse();
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.changes = object.changes?.map((e) => e) || [];
+    message.update =
+      object.update !== undefined && object.update !== null ? PolicyUpdate.fromPartial(object.update) : undefined;
     return message;
   },
 };
@@ -7279,7 +7490,7 @@ export const GetKeyspacePolicyRequest: MessageFns<GetKeyspacePolicyRequest> = {
 };
 
 function createBaseGetKeyspacePolicyResponse(): GetKeyspacePolicyResponse {
-  return { error: undefined, policy: undefined, ranges: undefined, progress: undefined };
+  return { error: undefined, policy: undefined, ranges: undefined, progress: undefined, revision: undefined };
 }
 
 export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = {
@@ -7295,6 +7506,9 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
     }
     if (message.progress !== undefined) {
       CopyProgress.encode(message.progress, writer.uint32(162).fork()).join();
+    }
+    if (message.revision !== undefined) {
+      writer.uint32(34).string(message.revision);
     }
     return writer;
   },
@@ -7344,6 +7558,14 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
             message.progress = CopyProgress.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.revision = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7368,6 +7590,1071 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
       object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
     message.progress =
       object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
+    message.revision = object.revision ?? undefined;
+    return message;
+  },
+};
+
+function createBasePolicyUpdate(): PolicyUpdate {
+  return { revision: '', differences: [] };
+}
+
+export const PolicyUpdate: MessageFns<PolicyUpdate> = {
+  encode(message: PolicyUpdate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revision !== '') {
+      writer.uint32(10).string(message.revision);
+    }
+    for (const v of message.differences) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PolicyUpdate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePolicyUpdate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.revision = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.differences.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PolicyUpdate>): PolicyUpdate {
+    return PolicyUpdate.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PolicyUpdate>): PolicyUpdate {
+    const message = createBasePolicyUpdate();
+    message.revision = object.revision ?? '';
+    message.differences = object.differences?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseSetKeyspaceRangeRequest(): SetKeyspaceRangeRequest {
+  return { clusterId: 0, keyspace: '', range: undefined, plan: false, expectedRevision: undefined };
+}
+
+export const SetKeyspaceRangeRequest: MessageFns<SetKeyspaceRangeRequest> = {
+  encode(message: SetKeyspaceRangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.range !== undefined) {
+      RangePolicy.encode(message.range, writer.uint32(26).fork()).join();
+    }
+    if (message.plan !== false) {
+      writer.uint32(32).bool(message.plan);
+    }
+    if (message.expectedRevision !== undefined) {
+      writer.uint32(42).string(message.expectedRevision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetKeyspaceRangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetKeyspaceRangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.range = RangePolicy.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.plan = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.expectedRevision = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetKeyspaceRangeRequest>): SetKeyspaceRangeRequest {
+    return SetKeyspaceRangeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetKeyspaceRangeRequest>): SetKeyspaceRangeRequest {
+    const message = createBaseSetKeyspaceRangeRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.range =
+      object.range !== undefined && object.range !== null ? RangePolicy.fromPartial(object.range) : undefined;
+    message.plan = object.plan ?? false;
+    message.expectedRevision = object.expectedRevision ?? undefined;
+    return message;
+  },
+};
+
+function createBaseSetKeyspaceRangeResponse(): SetKeyspaceRangeResponse {
+  return { error: undefined, changes: [], update: undefined };
+}
+
+export const SetKeyspaceRangeResponse: MessageFns<SetKeyspaceRangeResponse> = {
+  encode(message: SetKeyspaceRangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.changes) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.update !== undefined) {
+      PolicyUpdate.encode(message.update, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetKeyspaceRangeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetKeyspaceRangeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.changes.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.update = PolicyUpdate.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetKeyspaceRangeResponse>): SetKeyspaceRangeResponse {
+    return SetKeyspaceRangeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetKeyspaceRangeResponse>): SetKeyspaceRangeResponse {
+    const message = createBaseSetKeyspaceRangeResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.changes = object.changes?.map((e) => e) || [];
+    message.update =
+      object.update !== undefined && object.update !== null ? PolicyUpdate.fromPartial(object.update) : undefined;
+    return message;
+  },
+};
+
+function createBaseRemoveKeyspaceRangeRequest(): RemoveKeyspaceRangeRequest {
+  return { clusterId: 0, keyspace: '', range: undefined, plan: false, expectedRevision: undefined };
+}
+
+export const RemoveKeyspaceRangeRequest: MessageFns<RemoveKeyspaceRangeRequest> = {
+  encode(message: RemoveKeyspaceRangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.range !== undefined) {
+      RangePolicy.encode(message.range, writer.uint32(26).fork()).join();
+    }
+    if (message.plan !== false) {
+      writer.uint32(32).bool(message.plan);
+    }
+    if (message.expectedRevision !== undefined) {
+      writer.uint32(42).string(message.expectedRevision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveKeyspaceRangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveKeyspaceRangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.range = RangePolicy.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.plan = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.expectedRevision = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveKeyspaceRangeRequest>): RemoveKeyspaceRangeRequest {
+    return RemoveKeyspaceRangeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveKeyspaceRangeRequest>): RemoveKeyspaceRangeRequest {
+    const message = createBaseRemoveKeyspaceRangeRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.range =
+      object.range !== undefined && object.range !== null ? RangePolicy.fromPartial(object.range) : undefined;
+    message.plan = object.plan ?? false;
+    message.expectedRevision = object.expectedRevision ?? undefined;
+    return message;
+  },
+};
+
+function createBaseRemoveKeyspaceRangeResponse(): RemoveKeyspaceRangeResponse {
+  return { error: undefined, changes: [], update: undefined };
+}
+
+export const RemoveKeyspaceRangeResponse: MessageFns<RemoveKeyspaceRangeResponse> = {
+  encode(message: RemoveKeyspaceRangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.changes) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.update !== undefined) {
+      PolicyUpdate.encode(message.update, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveKeyspaceRangeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveKeyspaceRangeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.changes.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.update = PolicyUpdate.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveKeyspaceRangeResponse>): RemoveKeyspaceRangeResponse {
+    return RemoveKeyspaceRangeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveKeyspaceRangeResponse>): RemoveKeyspaceRangeResponse {
+    const message = createBaseRemoveKeyspaceRangeResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.changes = object.changes?.map((e) => e) || [];
+    message.update =
+      object.update !== undefined && object.update !== null ? PolicyUpdate.fromPartial(object.update) : undefined;
+    return message;
+  },
+};
+
+function createBaseGetPolicyStatusRequest(): GetPolicyStatusRequest {
+  return { clusterId: 0, keyspace: '', offset: 0, unmetOnly: false };
+}
+
+export const GetPolicyStatusRequest: MessageFns<GetPolicyStatusRequest> = {
+  encode(message: GetPolicyStatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.offset !== 0) {
+      writer.uint32(24).uint32(message.offset);
+    }
+    if (message.unmetOnly !== false) {
+      writer.uint32(32).bool(message.unmetOnly);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetPolicyStatusRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetPolicyStatusRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.offset = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.unmetOnly = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetPolicyStatusRequest>): GetPolicyStatusRequest {
+    return GetPolicyStatusRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetPolicyStatusRequest>): GetPolicyStatusRequest {
+    const message = createBaseGetPolicyStatusRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.offset = object.offset ?? 0;
+    message.unmetOnly = object.unmetOnly ?? false;
+    return message;
+  },
+};
+
+function createBaseGetPolicyStatusResponse(): GetPolicyStatusResponse {
+  return {
+    error: undefined,
+    revision: '',
+    state: 0,
+    shards: 0,
+    unmetShards: 0,
+    blockedShards: 0,
+    ranges: [],
+    more: false,
+    progress: undefined,
+  };
+}
+
+export const GetPolicyStatusResponse: MessageFns<GetPolicyStatusResponse> = {
+  encode(message: GetPolicyStatusResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.revision !== '') {
+      writer.uint32(18).string(message.revision);
+    }
+    if (message.state !== 0) {
+      writer.uint32(24).int32(message.state);
+    }
+    if (message.shards !== 0) {
+      writer.uint32(32).uint32(message.shards);
+    }
+    if (message.unmetShards !== 0) {
+      writer.uint32(40).uint32(message.unmetShards);
+    }
+    if (message.blockedShards !== 0) {
+      writer.uint32(48).uint32(message.blockedShards);
+    }
+    for (const v of message.ranges) {
+      RangeStatus.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.more !== false) {
+      writer.uint32(64).bool(message.more);
+    }
+    if (message.progress !== undefined) {
+      CopyProgress.encode(message.progress, writer.uint32(74).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetPolicyStatusResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetPolicyStatusResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.revision = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.state = reader.int32() as any;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shards = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.unmetShards = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.blockedShards = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.ranges.push(RangeStatus.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.more = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.progress = CopyProgress.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetPolicyStatusResponse>): GetPolicyStatusResponse {
+    return GetPolicyStatusResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetPolicyStatusResponse>): GetPolicyStatusResponse {
+    const message = createBaseGetPolicyStatusResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.revision = object.revision ?? '';
+    message.state = object.state ?? 0;
+    message.shards = object.shards ?? 0;
+    message.unmetShards = object.unmetShards ?? 0;
+    message.blockedShards = object.blockedShards ?? 0;
+    message.ranges = object.ranges?.map((e) => RangeStatus.fromPartial(e)) || [];
+    message.more = object.more ?? false;
+    message.progress =
+      object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
+    return message;
+  },
+};
+
+function createBaseRangeStatus(): RangeStatus {
+  return {
+    name: '',
+    rules: '',
+    state: 0,
+    detail: '',
+    shards: 0,
+    approximateBytes: undefined,
+    approximateKeys: undefined,
+  };
+}
+
+export const RangeStatus: MessageFns<RangeStatus> = {
+  encode(message: RangeStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== '') {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.rules !== '') {
+      writer.uint32(18).string(message.rules);
+    }
+    if (message.state !== 0) {
+      writer.uint32(24).int32(message.state);
+    }
+    if (message.detail !== '') {
+      writer.uint32(34).string(message.detail);
+    }
+    if (message.shards !== 0) {
+      writer.uint32(40).uint32(message.shards);
+    }
+    if (message.approximateBytes !== undefined) {
+      writer.uint32(48).uint64(message.approximateBytes);
+    }
+    if (message.approximateKeys !== undefined) {
+      writer.uint32(56).uint64(message.approximateKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RangeStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRangeStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rules = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.state = reader.int32() as any;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.shards = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.approximateBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.approximateKeys = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RangeStatus>): RangeStatus {
+    return RangeStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RangeStatus>): RangeStatus {
+    const message = createBaseRangeStatus();
+    message.name = object.name ?? '';
+    message.rules = object.rules ?? '';
+    message.state = object.state ?? 0;
+    message.detail = object.detail ?? '';
+    message.shards = object.shards ?? 0;
+    message.approximateBytes = object.approximateBytes ?? undefined;
+    message.approximateKeys = object.approximateKeys ?? undefined;
+    return message;
+  },
+};
+
+function createBaseLocateKeyRequest(): LocateKeyRequest {
+  return { clusterId: 0, keyspace: '', key: new Uint8Array(0), keyText: undefined };
+}
+
+export const LocateKeyRequest: MessageFns<LocateKeyRequest> = {
+  encode(message: LocateKeyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(26).bytes(message.key);
+    }
+    if (message.keyText !== undefined) {
+      writer.uint32(34).string(message.keyText);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LocateKeyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLocateKeyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keyText = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LocateKeyRequest>): LocateKeyRequest {
+    return LocateKeyRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LocateKeyRequest>): LocateKeyRequest {
+    const message = createBaseLocateKeyRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.key = object.key ?? new Uint8Array(0);
+    message.keyText = object.keyText ?? undefined;
+    return message;
+  },
+};
+
+function createBaseLocateKeyResponse(): LocateKeyResponse {
+  return {
+    error: undefined,
+    shard: undefined,
+    stores: [],
+    source: '',
+    policy: undefined,
+    rules: '',
+    state: 0,
+    detail: '',
+  };
+}
+
+export const LocateKeyResponse: MessageFns<LocateKeyResponse> = {
+  encode(message: LocateKeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.shard !== undefined) {
+      ShardStatus.encode(message.shard, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.stores) {
+      Store.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.source !== '') {
+      writer.uint32(34).string(message.source);
+    }
+    if (message.policy !== undefined) {
+      PlacementPolicy.encode(message.policy, writer.uint32(42).fork()).join();
+    }
+    if (message.rules !== '') {
+      writer.uint32(50).string(message.rules);
+    }
+    if (message.state !== 0) {
+      writer.uint32(56).int32(message.state);
+    }
+    if (message.detail !== '') {
+      writer.uint32(66).string(message.detail);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LocateKeyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLocateKeyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.shard = ShardStatus.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.stores.push(Store.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.source = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.policy = PlacementPolicy.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.rules = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.state = reader.int32() as any;
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LocateKeyResponse>): LocateKeyResponse {
+    return LocateKeyResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LocateKeyResponse>): LocateKeyResponse {
+    const message = createBaseLocateKeyResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.shard =
+      object.shard !== undefined && object.shard !== null ? ShardStatus.fromPartial(object.shard) : undefined;
+    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
+    message.source = object.source ?? '';
+    message.policy =
+      object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
+    message.rules = object.rules ?? '';
+    message.state = object.state ?? 0;
+    message.detail = object.detail ?? '';
     return message;
   },
 };
@@ -10140,6 +11427,52 @@ export const AdminService = {
       Buffer.from(GetKeyspacePolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetKeyspacePolicyResponse => GetKeyspacePolicyResponse.decode(value),
   },
+  /** SetKeyspaceRange atomically adds a range to a policy, or replaces the range with the same keys. */
+  setKeyspaceRange: {
+    path: '/skerry.v1.Admin/SetKeyspaceRange' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SetKeyspaceRangeRequest): Buffer =>
+      Buffer.from(SetKeyspaceRangeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SetKeyspaceRangeRequest => SetKeyspaceRangeRequest.decode(value),
+    responseSerialize: (value: SetKeyspaceRangeResponse): Buffer =>
+      Buffer.from(SetKeyspaceRangeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SetKeyspaceRangeResponse => SetKeyspaceRangeResponse.decode(value),
+  },
+  /** RemoveKeyspaceRange atomically removes a range, or fails with FailedPrecondition RANGE_NOT_FOUND. */
+  removeKeyspaceRange: {
+    path: '/skerry.v1.Admin/RemoveKeyspaceRange' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveKeyspaceRangeRequest): Buffer =>
+      Buffer.from(RemoveKeyspaceRangeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveKeyspaceRangeRequest => RemoveKeyspaceRangeRequest.decode(value),
+    responseSerialize: (value: RemoveKeyspaceRangeResponse): Buffer =>
+      Buffer.from(RemoveKeyspaceRangeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveKeyspaceRangeResponse => RemoveKeyspaceRangeResponse.decode(value),
+  },
+  /** GetPolicyStatus reports whether a keyspace meets its policy, and the size of each range. */
+  getPolicyStatus: {
+    path: '/skerry.v1.Admin/GetPolicyStatus' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetPolicyStatusRequest): Buffer =>
+      Buffer.from(GetPolicyStatusRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetPolicyStatusRequest => GetPolicyStatusRequest.decode(value),
+    responseSerialize: (value: GetPolicyStatusResponse): Buffer =>
+      Buffer.from(GetPolicyStatusResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetPolicyStatusResponse => GetPolicyStatusResponse.decode(value),
+  },
+  /** LocateKey finds the shard, the stores and the rules of a key, which need not exist. */
+  locateKey: {
+    path: '/skerry.v1.Admin/LocateKey' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: LocateKeyRequest): Buffer => Buffer.from(LocateKeyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): LocateKeyRequest => LocateKeyRequest.decode(value),
+    responseSerialize: (value: LocateKeyResponse): Buffer => Buffer.from(LocateKeyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): LocateKeyResponse => LocateKeyResponse.decode(value),
+  },
   /** ListReplicaOverrides lists the keys whose replicas were changed manually. It needs cluster version 10. */
   listReplicaOverrides: {
     path: '/skerry.v1.Admin/ListReplicaOverrides' as const,
@@ -10330,6 +11663,14 @@ export interface AdminServer extends UntypedServiceImplementation {
   setKeyspacePolicy: handleUnaryCall<SetKeyspacePolicyRequest, SetKeyspacePolicyResponse>;
   /** GetKeyspacePolicy shows a keyspace's policy, with its ranges. */
   getKeyspacePolicy: handleUnaryCall<GetKeyspacePolicyRequest, GetKeyspacePolicyResponse>;
+  /** SetKeyspaceRange atomically adds a range to a policy, or replaces the range with the same keys. */
+  setKeyspaceRange: handleUnaryCall<SetKeyspaceRangeRequest, SetKeyspaceRangeResponse>;
+  /** RemoveKeyspaceRange atomically removes a range, or fails with FailedPrecondition RANGE_NOT_FOUND. */
+  removeKeyspaceRange: handleUnaryCall<RemoveKeyspaceRangeRequest, RemoveKeyspaceRangeResponse>;
+  /** GetPolicyStatus reports whether a keyspace meets its policy, and the size of each range. */
+  getPolicyStatus: handleUnaryCall<GetPolicyStatusRequest, GetPolicyStatusResponse>;
+  /** LocateKey finds the shard, the stores and the rules of a key, which need not exist. */
+  locateKey: handleUnaryCall<LocateKeyRequest, LocateKeyResponse>;
   /** ListReplicaOverrides lists the keys whose replicas were changed manually. It needs cluster version 10. */
   listReplicaOverrides: handleUnaryCall<ListReplicaOverridesRequest, ListReplicaOverridesResponse>;
   /**

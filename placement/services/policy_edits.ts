@@ -1,0 +1,189 @@
+import { getOrInsert } from '../../src/base/maps.js';
+import { plural } from '../../src/base/plural.js';
+import type {
+  PolicyUpdate,
+  RangePolicy,
+  RemoveKeyspaceRangeRequest,
+  SetKeyspacePolicyRequest,
+  SetKeyspaceRangeRequest,
+} from '../../src/gen/skerry/v1/admin.js';
+import { policyEditVersion } from '../../src/model/cluster_version.js';
+import { nameRange } from '../../src/model/range_policy.js';
+import { serverIsBusy } from '../../src/model/wire_errors.js';
+import type { LeaderWork } from '../leader/leader_work.js';
+import { listedIssuesMax, policyEditsWaitingMax } from '../limits.js';
+import type { PlacementRules } from '../planning/rules/placement_rules.js';
+import { planPolicy } from '../planning/rules/policy_plan.js';
+import { resolvePolicy } from '../planning/rules/resolved_policy.js';
+import type { ClusterState } from '../state/cluster_state.js';
+import { toHexSpan, toKeySpan } from '../state/hex_spans.js';
+import { listRanges } from '../state/policy_export.js';
+import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
+import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { readRanges } from './encoded_ranges.js';
+import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
+import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
+import { findWildcardHint } from './policy_status.js';
+import { checkKeys, checkRanges } from './range_checks.js';
+import { catchUp, type LeaderContext, timeoutError, type UnaryContext } from './unary.js';
+import { requireClusterVersion } from './version_check.js';
+
+/**
+ * Changes the policy of a keyspace. Each change reads the policy, checks the new one in slices, and proposes
+ * all of it. That is atomic, because a leader runs the changes of a keyspace one at a time, and proposes only
+ * during the leadership in which it has read the policy.
+ */
+
+const busyRetryMs = 100;
+/** Of each kind of difference, an event lists this many, so that it fits into eventTextMax. */
+const eventDifferencesMax = 2;
+
+type EditRequest = Pick<SetKeyspacePolicyRequest, 'keyspace' | 'plan' | 'expectedRevision'>;
+
+/** Returns the parts of the policy to replace. */
+type Edit = (keyspace: KeyspaceRecord) => {
+  readonly rules?: PlacementRules;
+  readonly ranges: Iterable<RangePolicy> | undefined;
+};
+
+interface EditResult {
+  readonly changes: string[];
+  readonly update: PolicyUpdate;
+}
+
+export function setPolicy(ctx: LeaderContext, request: SetKeyspacePolicyRequest): Promise<EditResult> {
+  return enqueueEdit(ctx, request, () => {
+    const rules = checkPolicy(request.policy);
+    checkPolicyFits(ctx.member, rules);
+    return { rules, ranges: request.ranges && readRanges(request.ranges) };
+  });
+}
+
+export function setRange(ctx: LeaderContext, request: SetKeyspaceRangeRequest): Promise<EditResult> {
+  return enqueueEdit(ctx, request, (keyspace) => ({
+    ranges: spliceRanges(keyspace, findRange(keyspace, request.range).position, request.range),
+  }));
+}
+
+export function removeRange(ctx: LeaderContext, request: RemoveKeyspaceRangeRequest): Promise<EditResult> {
+  return enqueueEdit(ctx, request, (keyspace) => {
+    const { position, name } = findRange(keyspace, request.range);
+    if (position !== -1) return { ranges: spliceRanges(keyspace, position) };
+    const remedy = `see skerry keyspace policy get ${keyspace.name}`;
+    return rejectPrecondition('RANGE_NOT_FOUND', `the policy of keyspace ${keyspace.name} has no ${name}: ${remedy}`);
+  });
+}
+
+/** The leader may be of an earlier release, and would ignore the revision in a request that is forwarded. */
+export async function checkRevisionVersion({ expectedRevision }: EditRequest, ctx: UnaryContext): Promise<void> {
+  if (expectedRevision === undefined || ctx.member.state.clusterVersion.active >= policyEditVersion) return;
+  await catchUp(ctx);
+  requireClusterVersion(ctx.member.state, policyEditVersion, 'an expected revision');
+}
+
+/** The position is -1 if no range has exactly these keys. */
+function findRange({ ranges }: KeyspaceRecord, range: RangePolicy | undefined): { position: number; name: string } {
+  if (range === undefined) rejectArgument('range', 'RANGE_INVALID', 'a range is required');
+  const span = checkKeys(range, 'the range');
+  const { start, end } = toHexSpan(span);
+  return {
+    position: ranges?.list.findIndex((one) => one.start === start && one.end === end) ?? -1,
+    name: nameRange(span),
+  };
+}
+
+function* spliceRanges(keyspace: KeyspaceRecord, omitted: number, added?: RangePolicy): Generator<RangePolicy> {
+  let position = 0;
+  for (const range of listRanges(keyspace)) if (position++ !== omitted) yield range;
+  if (added !== undefined) yield added;
+}
+
+interface EditQueue {
+  last: Promise<unknown>;
+  length: number;
+}
+
+/** The queues of each leadership, by the name of the keyspace. */
+const allQueues = new WeakMap<LeaderWork, Map<string, EditQueue>>();
+
+async function enqueueEdit(ctx: LeaderContext, request: EditRequest, edit: Edit): Promise<EditResult> {
+  if (request.plan) return applyEdit(ctx, request, edit);
+  const queues = getOrInsert(allQueues, ctx.work, () => new Map<string, EditQueue>());
+  const queue = getOrInsert(queues, request.keyspace, () => ({ last: Promise.resolve(), length: 0 }));
+  if (queue.length === policyEditsWaitingMax)
+    throw new TypedFailure(serverIsBusy('placement.policy_edits', busyRetryMs));
+  const run = (): Promise<EditResult> => applyEdit(ctx, request, edit);
+  const result = queue.last.then(run, run);
+  queue.last = result;
+  queue.length++;
+  try {
+    return await result;
+  } finally {
+    if (--queue.length === 0) queues.delete(request.keyspace);
+  }
+}
+
+async function applyEdit(ctx: LeaderContext, request: EditRequest, edit: Edit): Promise<EditResult> {
+  const { member, work } = ctx;
+  const { paced } = member;
+  if (member.leading !== work || ctx.remainingMs() === 0) throw timeoutError(ctx);
+  const keyspace = member.state.keyspaces.findNamed(request.keyspace);
+  const { keyspaceId, name, partitioning } = keyspace;
+  const revision = await paced.run(computeRevision(keyspace));
+  if ((request.expectedRevision ?? revision) !== revision) {
+    const problem = `the policy of keyspace ${name} has changed, and now has revision ${revision}`;
+    rejectPrecondition('POLICY_CHANGED', `${problem}: read it again, and repeat your change`);
+  }
+  const old = resolvePolicy(keyspace);
+  const { rules = old.base, ranges: requested } = edit(keyspace);
+  const ranges = requested ? await paced.run(checkRanges(requested, partitioning)) : keyspace.ranges;
+  const resolved = await paced.run(checkRangeRules(member, name, rules, ranges));
+  const found = await paced.run(comparePolicies(old, resolved));
+  const differences = describeDifferences(found);
+  const changes = [
+    ...(await paced.run(planPolicy(work.planner.context(), keyspace, resolved))),
+    ...describeKept(member.state, keyspace, requested === undefined ? 'kept' : ranges),
+    ...listWildcards(found),
+  ];
+  if (request.plan) return { changes, update: { revision, differences } };
+  const update = { revision: await paced.run(computeRevision({ ...keyspace, rules, ranges })), differences };
+  const replaced = requested !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
+  if (member.leading !== work) throw timeoutError(ctx);
+  await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced });
+  recordEdit(ctx, keyspace, found);
+  return { changes, update };
+}
+
+/** Events end up in debug bundles, so this one names a range by its first shard instead of its keys. */
+function recordEdit(
+  { member, work, caller }: LeaderContext,
+  { keyspaceId, name }: KeyspaceRecord,
+  found: readonly PolicyDifference[],
+): void {
+  const nameByShard = (range: RangeRecord): string => {
+    const shard = member.state.shards.at(keyspaceId, toKeySpan(range).startKey);
+    return shard === undefined ? 'a range' : `a range at shard ${shard.shardId}`;
+  };
+  const text = describeDifferences(found, nameByShard, eventDifferencesMax).join('; ') || 'no rule changed';
+  work.events.add('keyspace', `the policy of keyspace ${name} was set: ${text}`, { user: caller.author.user });
+}
+
+function listWildcards(found: readonly PolicyDifference[]): string[] {
+  return found
+    .flatMap(({ kind, range }) => (kind === 'added' ? (findWildcardHint(range) ?? []) : []))
+    .slice(0, listedIssuesMax);
+}
+
+/** Says what happens to the rules that the request does not mention. */
+function describeKept(state: ClusterState, keyspace: KeyspaceRecord, ranges: RangeSet | 'kept' | undefined): string[] {
+  const lines: string[] = [];
+  const before = keyspace.ranges?.list.length ?? 0;
+  if (before > 0 && ranges === 'kept') lines.push(`${plural(before, 'range is', 'ranges are')} kept`);
+  if (before > 0 && ranges === undefined) lines.push(`${plural(before, 'range is', 'ranges are')} removed`);
+  const fixed = state.overrides.of(keyspace.keyspaceId).filter(({ voters }) => voters !== 0).length;
+  if (fixed > 0) {
+    const overrides = plural(fixed, 'override keeps its', 'overrides keep their');
+    lines.push(`${overrides} number of voters: see skerry keyspace overrides list ${keyspace.name}`);
+  }
+  return lines;
+}
