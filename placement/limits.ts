@@ -153,6 +153,13 @@ export const balanceResumeMs = 5_000;
 export const drainSampleMs = 2_000;
 export const drainWindowMs: number = 60 * drainSampleMs;
 export const drainMeasureMs = 5 * drainSampleMs;
+/**
+ * How many results of administrative changes are kept for retries, and the total bytes of their responses.
+ * Above either limit, the oldest request ids expire.
+ */
+export const requestRecordsMax = 4_096;
+export const requestRecordBytesMax: number = 8 * 1024 * 1024;
+
 /** How many finished operators are kept in the history. */
 export const operatorHistoryMax = 512;
 /** Maximum running operators recorded in the log. Above this limit, administrators get ServerIsBusy. */

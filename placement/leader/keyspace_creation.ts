@@ -9,6 +9,7 @@ import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { placeInSteps } from '../planning/initial_placement.js';
 import { distinctHosts, distinctValues } from '../planning/isolation.js';
 import { chooseReplicaCount, selectSingleCopyStores } from './growth.js';
+import { removeKeyspace } from './keyspace_drops.js';
 import type { LeaderWork } from './leader_work.js';
 import {
   keyspacesMax,
@@ -22,7 +23,7 @@ import {
 import { leaderRank } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText, type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import type { Steps } from '../paced_work.js';
-import type { ShardPlan } from '../state/commands.js';
+import type { PlacementCommand, ShardPlan } from '../state/commands.js';
 import {
   defaultKeyspaceName,
   type KeyspaceRecord,
@@ -143,8 +144,14 @@ function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
   return [Buffer.alloc(0), ...sorted];
 }
 
+type AddShardsCommand = Extract<PlacementCommand, { kind: 'addShards' }>;
+
 /** Plans the keyspace's shards and writes them to the log. Returns the keyspace's id. */
-export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<number> {
+export async function createKeyspace(
+  ctx: LeaderContext,
+  spec: KeyspaceSpec,
+  proposeLast = (last: AddShardsCommand): Promise<number> => ctx.member.proposer.propose(last),
+): Promise<number> {
   const { member } = ctx;
   if (member.state.keyspaces.size >= keyspacesMax) {
     rejectPrecondition('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
@@ -165,8 +172,15 @@ export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Pr
   // and every connection.
   for (let at = 0; at < plans.length; at += shardsPerCommandMax) {
     const shards = plans.slice(at, at + shardsPerCommandMax);
-    // This fails when leadership is lost. The next leader removes the keyspace.
-    await member.proposer.propose({ kind: 'addShards', keyspaceId, shards });
+    const command = { kind: 'addShards', keyspaceId, shards } as const;
+    try {
+      await (at + shards.length === plans.length ? proposeLast(command) : member.proposer.propose(command));
+    } catch (error) {
+      // The name must become free for a retry. If leadership was lost, the next leader removes the keyspace.
+      if (member.leading === ctx.work && member.state.keyspaces.get(keyspaceId)?.phase === 'planning')
+        await removeKeyspace(member, { kind: 'abandonKeyspace', keyspaceId });
+      throw error;
+    }
   }
   if (member.state.keyspaces.get(keyspaceId) === undefined)
     throw new TypedFailure(placementUnavailable(member.leaderAddress()));

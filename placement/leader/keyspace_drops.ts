@@ -5,6 +5,7 @@ import type { Proposer } from '../group/proposer.js';
 import { dropResumeMs, shardsPerDropMax } from '../limits.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
 
 /**
@@ -14,17 +15,18 @@ import type { StateChanges } from '../state/state_changes.js';
 export async function removeKeyspace(
   member: { readonly state: ClusterState; readonly proposer: Proposer },
   command: { readonly kind: 'dropKeyspace' | 'abandonKeyspace'; readonly keyspaceId: number },
+  proposeFirst = (first: PlacementCommand): Promise<number> => member.proposer.propose(first),
 ): Promise<void> {
   const { state, proposer } = member;
   const { keyspaceId } = command;
   const isLarge = state.shards.countShards(keyspaceId) > shardsPerDropMax;
   if (!isLarge || state.clusterVersion.active < gradualDropVersion) {
-    await proposer.propose(command);
+    await proposeFirst(command);
     return;
   }
-  for (let left = Infinity; left > 0;) {
-    left = await proposer.propose({ kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax });
-  }
+  const shrink = { kind: 'shrinkKeyspace', keyspaceId, count: shardsPerDropMax } as const;
+  let left = await proposeFirst(shrink);
+  while (left > 0) left = await proposer.propose(shrink);
 }
 
 /**

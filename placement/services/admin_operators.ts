@@ -1,14 +1,13 @@
 import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
-import type { TypedError } from '../../src/model/wire_errors.js';
 import { alreadyExists, failedPrecondition, operatorNotFound } from '../../src/model/wire_errors.js';
 import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
-import type { Operator as WireOperator, PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
+import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { holders } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
 import { operatorWaitMs, replicaCountMax } from '../limits.js';
-import { computePlanEffect, isFinished, type Operator, type OperatorPlan } from '../operators/operator.js';
+import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
@@ -21,6 +20,8 @@ import { findNeverRule } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
+import type { ChangeContext } from './changes.js';
+import type { OperatorResponse } from './operator_waits.js';
 import type { LeaderContext } from './unary.js';
 import { dependsOnOneZone, findSpreadLabel } from '../view/failure_domains.js';
 import { voterStores } from './zone_warnings.js';
@@ -42,14 +43,13 @@ const operatorIdsMax = 2 + replicaCountMax;
 
 type ChangeFor = (shard: ShardRecord) => RequestedChange;
 
-/** Starts a requested operator. With `wait`, the response is sent when it has finished. */
-export async function runOperator(
-  ctx: LeaderContext,
+/** Starts a requested operator. */
+export async function startOperator(
+  ctx: ChangeContext<OperatorResponse>,
   shardId: number,
-  wait: boolean,
   changeFor: ChangeFor,
   { partnerShardId = shardId, voters }: { readonly partnerShardId?: number; readonly voters?: VoterChange } = {},
-): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
+): Promise<OperatorResponse> {
   const { member } = ctx;
   member.state.shards.find(shardId);
   if (voters !== undefined) await waitForFollowers(ctx, shardId, voters);
@@ -57,7 +57,7 @@ export async function runOperator(
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
   // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
-  return awaitOutcome(ctx, await begin(ctx, shard, checkChange(ctx, shard, changeFor)), wait, 'success');
+  return begin(ctx, shard, checkChange(ctx, shard, changeFor));
 }
 
 /** Gives connected followers time to catch up. They are behind for a moment after an election. */
@@ -129,46 +129,12 @@ export async function planReplicaChange(
   return { steps: plan.steps.map((step) => describeStep(step)), warnings };
 }
 
-async function awaitOutcome(
-  { member, work, until }: LeaderContext,
-  operator: Operator,
-  wait: boolean,
-  requested: 'success' | 'canceled',
-): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
-  if (wait) await until(() => isFinished(operator));
-  // Until its result is in the log, the next leader would resume the operator, and might undo its override.
-  const isOpen = (): boolean => member.state.operators.get(operator.operatorId)?.overridesBefore !== undefined;
-  if (wait && isFinished(operator) && isOpen() && member.leading === work) {
-    const ended = member.proposer.propose({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] });
-    await ended.catch((error: unknown) => {
-      throw error instanceof TypedFailure ? new TypedFailure(handedOver(operator)) : error;
-    });
-  }
-  let error = wait ? toOperatorError(operator, requested, member.leading === work) : undefined;
-  if (wait && isOpen() && member.leading !== work) error = handedOver(operator);
-  return { operator: operatorToWire(operator, work.view.nowMs), error };
-}
-
-/** The error for a waiting caller, or undefined if the operator finished as wanted or is still running. */
-function toOperatorError(
-  operator: Operator,
-  requested: 'success' | 'canceled',
-  isStillLeader: boolean,
-): TypedError | undefined {
-  const { state, reason } = operator;
-  if (isFinished(operator)) {
-    return state === requested ? undefined : failedPrecondition(`OPERATOR_${state.toUpperCase()}`, reason);
-  }
-  return isStillLeader ? undefined : handedOver(operator);
-}
-
-function handedOver({ operatorId }: Operator): TypedError {
-  const message = `the placement leader changed; the next one continues operator ${operatorId}`;
-  return failedPrecondition('OPERATOR_HANDED_OVER', message);
-}
-
 /** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */
-async function begin(ctx: LeaderContext, shard: ShardRecord, change: RequestedChange): Promise<Operator> {
+async function begin(
+  ctx: ChangeContext<OperatorResponse>,
+  shard: ShardRecord,
+  change: RequestedChange,
+): Promise<OperatorResponse> {
   const { member, work, caller } = ctx;
   const { controller } = work.planner;
   const { user } = caller.author;
@@ -176,17 +142,18 @@ async function begin(ctx: LeaderContext, shard: ShardRecord, change: RequestedCh
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
   const desired = toDesiredReplicas(ctx, shard, change.request);
+  const toResponse = (): OperatorResponse => ({ operator: operatorToWire(operator, work.view.nowMs) });
   try {
     await Promise.all([
       desired.override && recordEndedOperators(ctx, shard.shardId),
-      member.proposer.propose({ kind: 'startOperator', operator: toRecord(operator, work.clocks()), ...desired }),
+      ctx.commit({ kind: 'startOperator', operator: toRecord(operator, work.clocks()), ...desired }, toResponse()),
     ]);
   } catch (error) {
     if (!isFinished(operator)) controller.cancel(operator.operatorId, 'it could not be recorded');
     throw error;
   }
   if (member.leading === work) controller.release(operator);
-  return operator;
+  return toResponse();
 }
 
 /** An earlier operator that has failed must restore its override before the next one changes it. */
@@ -200,22 +167,22 @@ async function recordEndedOperators({ member, work }: LeaderContext, shardId: nu
 
 /**
  * Cancels an operator. The response is sent once the log records its end or the rollback of its merge, so
- * that the next leader does not resume it. With `wait`, the response is sent when the operator has finished.
+ * that the next leader does not resume it.
  */
 export async function cancelOperator(
-  ctx: LeaderContext,
+  ctx: ChangeContext<OperatorResponse>,
   operatorId: number,
-  wait: boolean,
-): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
-  const { member, work } = ctx;
+): Promise<OperatorResponse> {
+  const { work } = ctx;
   const { user } = ctx.caller.author;
   const operator = work.planner.controller.cancel(
     operatorId,
     `canceled by ${user === '' ? 'request' : `user ${user}`}`,
   );
   if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
-  await member.proposer.propose({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] });
-  return awaitOutcome(ctx, operator, wait, 'canceled');
+  const response = { operator: operatorToWire(operator, work.view.nowMs) };
+  await ctx.commit({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] }, response);
+  return response;
 }
 
 /**

@@ -3,10 +3,14 @@ import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type {
   AdminServer,
   CreateKeyspaceRequest,
+  CreateKeyspaceResponse,
+  DrainStoreRequest,
+  DropKeyspaceRequest,
+  DropKeyspaceResponse,
   ListShardsRequest,
   ShardStatus,
 } from '../../src/gen/skerry/v1/admin.js';
-import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
+import type { Store } from '../../src/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import {
   withRanges,
@@ -32,7 +36,7 @@ import {
   promoteLearner,
   releaseShard,
   removeReplica,
-  runOperator,
+  startOperator,
   mergeShards,
   splitShard,
   transferLeader,
@@ -41,7 +45,24 @@ import {
 import { getActivity, listSlowRequests } from './activity_service.js';
 import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
-import { catchUp, type UnaryContext, atLeader, type LeaderContext, local } from './unary.js';
+import {
+  catchUp,
+  type UnaryContext,
+  atLeader,
+  type LeaderContext,
+  local,
+  type ResponseBody,
+  timeoutError,
+} from './unary.js';
+import {
+  type ChangeContext,
+  type CommittedChange,
+  hasRequestId,
+  newRequestId,
+  requireRequestIds,
+  serveChange,
+} from './changes.js';
+import { awaitOutcome, waitOperator } from './operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
 import { getPolicy } from './policy_service.js';
@@ -65,25 +86,19 @@ import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
 export function adminService(member: PlacementMember): AdminServer {
   const methods = adminMethods;
   return {
-    createKeyspace: atLeader(
+    newRequestId: atLeader(
       member,
-      methods.createKeyspace,
-      (request, ctx) => makeKeyspace(ctx, request),
+      methods.newRequestId,
+      (_request, ctx) => newRequestId(ctx),
       'repeatable',
-      checkRangeVersion,
+      (_request, ctx) => requireRequestIds(ctx),
     ),
-    dropKeyspace: atLeader(member, methods.dropKeyspace, async ({ name }, { work, caller }) => {
-      const keyspace = member.state.keyspaces.named(name);
-      // A repeated request waits for the drop that it began.
-      if (keyspace === undefined || (keyspace.phase === 'planning' && keyspace.isDropped !== true)) {
-        const message = `no keyspace ${JSON.stringify(name)} to drop: see skerry keyspace list`;
-        throw new TypedFailure({ ...keyspaceNotFound(name, 0), message });
-      }
-      await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
-        removeKeyspace(member, { kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }),
-      );
-      return { keyspace: keyspaceToWire(keyspace) };
+    createKeyspace: serveChange(member, methods.createKeyspace, {
+      apply: (request, ctx) => makeKeyspace(ctx, request),
+      finish: awaitKeyspace,
+      beforeForwarding: checkRangeVersion,
     }),
+    dropKeyspace: serveChange(member, methods.dropKeyspace, { apply: dropKeyspace, finish: awaitDrop }),
     listKeyspaces: local(member, methods.listKeyspaces, () => ({
       keyspaces: [...member.state.keyspaces.all()].filter((k) => k.phase !== 'planning').map(keyspaceToWire),
     })),
@@ -99,20 +114,9 @@ export function adminService(member: PlacementMember): AdminServer {
     listStores: atLeader(member, methods.listStores, (_request, { work }) => ({
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, work.view)),
     })),
-    drainStore: atLeader(member, methods.drainStore, async ({ storeId, cancel, leadersOnly }, ctx) => {
-      if (!cancel && !leadersOnly) checkDrain(ctx, storeId);
-      const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
-      // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
-      const keepsDraining = leadersOnly && member.state.stores.find(storeId).state === 'draining';
-      if (!keepsDraining) {
-        await ctx.work.eventWatch.onBehalfOf(ctx.caller.author.user, [`store ${storeId}`], () =>
-          member.proposer.propose({ kind: 'setStoreState', storeId, state }),
-        );
-      }
-      return { store: storeToWire(member.state.stores.find(storeId), member.state, ctx.work.view) };
-    }),
+    drainStore: serveChange(member, methods.drainStore, { apply: drainStore }),
     planDrain: atLeader(member, methods.planDrain, ({ storeId }, ctx) => planDrain(ctx, storeId)),
-    removeStore: atLeader(member, methods.removeStore, ({ storeId }, ctx) => removeStore(ctx, storeId)),
+    removeStore: serveChange(member, methods.removeStore, { apply: ({ storeId }, ctx) => removeStore(ctx, storeId) }),
     getDrain: atLeader(member, methods.getDrain, ({ storeId }, ctx) => drainStatus(ctx, storeId)),
     listSchedules: atLeader(member, methods.listSchedules, () => {
       const { runtime, settings } = member.options;
@@ -124,9 +128,11 @@ export function adminService(member: PlacementMember): AdminServer {
       const operators = shardId === 0 ? all : all.filter(({ plan }) => lockedShards(plan).includes(shardId));
       return { operators: operators.map((operator) => operatorToWire(operator, work.view.nowMs)) };
     }),
-    cancelOperator: atLeader(member, methods.cancelOperator, ({ operatorId, wait }, ctx) =>
-      cancelOperator(ctx, operatorId, wait),
-    ),
+    waitOperator: atLeader(member, methods.waitOperator, (request, ctx) => waitOperator(ctx, request)),
+    cancelOperator: serveChange(member, methods.cancelOperator, {
+      apply: ({ operatorId }, ctx) => cancelOperator(ctx, operatorId),
+      finish: (request, ctx, committed) => awaitOutcome(request, ctx, committed, 'canceled'),
+    }),
     verifyShard: atLeader(member, methods.verifyShard, ({ shardId }, ctx) => verifyShard(ctx, shardId)),
     whyShard: atLeader(member, methods.whyShard, ({ shardId }, ctx) =>
       decisionsToWire(ctx, explainShard(ctx.work.planner.explainContext(), member.state.shards.find(shardId))),
@@ -135,15 +141,22 @@ export function adminService(member: PlacementMember): AdminServer {
       decisionsToWire(ctx, explainStore(ctx.work.planner.explainContext(), member.state.stores.find(storeId))),
     ),
     ...policyCalls(member),
-    setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
+    setKeyspaceLimits: serveChange(member, methods.setKeyspaceLimits, {
+      apply: (request, ctx) => setLimits(ctx, request),
+    }),
     getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
     getSettings: atLeader(member, methods.getSettings, (_request, { work }) => ({ settings: work.settings.list() })),
-    setSettings: atLeader(member, methods.setSettings, (request, ctx) => setSettings(ctx, request)),
+    setSettings: serveChange(member, methods.setSettings, {
+      apply: (request, ctx) => setSettings(ctx, request),
+      finish: (_request, { work }) => ({ settings: work.settings.list() }),
+    }),
     listEvents: atLeader(member, methods.listEvents, (request, { work }) => work.events.list(request)),
     getClusterStatus: getClusterStatus(member),
     getActivity: atLeader(member, methods.getActivity, (request, ctx) => getActivity(ctx, request)),
     listSlowRequests: atLeader(member, methods.listSlowRequests, (request, ctx) => listSlowRequests(ctx, request)),
-    repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
+    repairTime: serveChange(member, methods.repairTime, {
+      apply: ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks),
+    }),
   };
 }
 
@@ -160,18 +173,19 @@ type PolicyCall =
 function policyCalls(member: PlacementMember): Pick<AdminServer, PolicyCall> {
   const methods = adminMethods;
   return {
-    setKeyspacePolicy: atLeader(
-      member,
-      methods.setKeyspacePolicy,
-      (request, ctx) => setPolicy(ctx, request),
-      'repeatable',
-      async (request, ctx) => {
+    setKeyspacePolicy: serveChange(member, methods.setKeyspacePolicy, {
+      apply: (request, ctx) => setPolicy(ctx, request),
+      beforeForwarding: async (request, ctx) => {
         await checkRangeVersion(request, ctx);
         await checkRevisionVersion(request, ctx);
       },
-    ),
-    setKeyspaceRange: atLeader(member, methods.setKeyspaceRange, (request, ctx) => setRange(ctx, request)),
-    removeKeyspaceRange: atLeader(member, methods.removeKeyspaceRange, (request, ctx) => removeRange(ctx, request)),
+    }),
+    setKeyspaceRange: serveChange(member, methods.setKeyspaceRange, {
+      apply: (request, ctx) => setRange(ctx, request),
+    }),
+    removeKeyspaceRange: serveChange(member, methods.removeKeyspaceRange, {
+      apply: (request, ctx) => removeRange(ctx, request),
+    }),
     getPolicyStatus: atLeader(member, methods.getPolicyStatus, (request, ctx) =>
       member.paced.run(getPolicyStatus(ctx, request)),
     ),
@@ -182,9 +196,10 @@ function policyCalls(member: PlacementMember): Pick<AdminServer, PolicyCall> {
     listReplicaOverrides: atLeader(member, methods.listReplicaOverrides, ({ keyspace }) =>
       getOverrides(member.state, keyspace),
     ),
-    removeReplicaOverrides: atLeader(member, methods.removeReplicaOverrides, (request, ctx) =>
-      removeOverrides(ctx, request),
-    ),
+    removeReplicaOverrides: serveChange(member, methods.removeReplicaOverrides, {
+      apply: (request, ctx) => removeOverrides(ctx, request),
+      finish: (_request, _ctx, { result }) => ({ removed: result }),
+    }),
   };
 }
 
@@ -203,37 +218,52 @@ type OperatorCall =
 function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall> {
   const methods = adminMethods;
   return {
-    mergeShards: atLeader(member, methods.mergeShards, ({ shardId, targetShardId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
-    ),
-    splitShard: atLeader(member, methods.splitShard, ({ shardId, splitKey, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, splitShard(ctx, Buffer.from(splitKey))),
-    ),
-    addReplica: atLeader(member, methods.addReplica, async ({ shardId, storeId, learner, wait }, ctx) => {
-      await waitForHeartbeat(ctx, storeId);
-      return runOperator(ctx, shardId, wait, addReplica(ctx, storeId, learner), {
-        voters: { promote: learner ? [] : [storeId], remove: [] },
-      });
+    mergeShards: serveChange(member, methods.mergeShards, {
+      apply: ({ shardId, targetShardId }, ctx) =>
+        startOperator(ctx, shardId, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
+      finish: awaitOutcome,
     }),
-    moveReplica: atLeader(member, methods.moveReplica, async ({ shardId, fromStoreId, toStoreId, wait }, ctx) => {
-      await waitForHeartbeat(ctx, toStoreId);
-      return runOperator(ctx, shardId, wait, moveReplica(ctx, fromStoreId, toStoreId), {
-        voters: { promote: [toStoreId], remove: [fromStoreId] },
-      });
+    splitShard: serveChange(member, methods.splitShard, {
+      apply: ({ shardId, splitKey }, ctx) => startOperator(ctx, shardId, splitShard(ctx, Buffer.from(splitKey))),
+      finish: awaitOutcome,
     }),
-    removeReplica: atLeader(member, methods.removeReplica, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, removeReplica(ctx, storeId), { voters: { promote: [], remove: [storeId] } }),
-    ),
+    addReplica: serveChange(member, methods.addReplica, {
+      apply: async ({ shardId, storeId, learner }, ctx) => {
+        await waitForHeartbeat(ctx, storeId);
+        return startOperator(ctx, shardId, addReplica(ctx, storeId, learner), {
+          voters: { promote: learner ? [] : [storeId], remove: [] },
+        });
+      },
+      finish: awaitOutcome,
+    }),
+    moveReplica: serveChange(member, methods.moveReplica, {
+      apply: async ({ shardId, fromStoreId, toStoreId }, ctx) => {
+        await waitForHeartbeat(ctx, toStoreId);
+        return startOperator(ctx, shardId, moveReplica(ctx, fromStoreId, toStoreId), {
+          voters: { promote: [toStoreId], remove: [fromStoreId] },
+        });
+      },
+      finish: awaitOutcome,
+    }),
+    removeReplica: serveChange(member, methods.removeReplica, {
+      apply: ({ shardId, storeId }, ctx) =>
+        startOperator(ctx, shardId, removeReplica(ctx, storeId), { voters: { promote: [], remove: [storeId] } }),
+      finish: awaitOutcome,
+    }),
     planReplicaChange: atLeader(member, methods.planReplicaChange, (request, ctx) => planReplicaChange(ctx, request)),
-    promoteLearner: atLeader(member, methods.promoteLearner, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, promoteLearner(ctx, storeId), { voters: { promote: [storeId], remove: [] } }),
-    ),
-    transferLeader: atLeader(member, methods.transferLeader, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, transferLeader(ctx, storeId)),
-    ),
-    releaseShard: atLeader(member, methods.releaseShard, ({ shardId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, releaseShard),
-    ),
+    promoteLearner: serveChange(member, methods.promoteLearner, {
+      apply: ({ shardId, storeId }, ctx) =>
+        startOperator(ctx, shardId, promoteLearner(ctx, storeId), { voters: { promote: [storeId], remove: [] } }),
+      finish: awaitOutcome,
+    }),
+    transferLeader: serveChange(member, methods.transferLeader, {
+      apply: ({ shardId, storeId }, ctx) => startOperator(ctx, shardId, transferLeader(ctx, storeId)),
+      finish: awaitOutcome,
+    }),
+    releaseShard: serveChange(member, methods.releaseShard, {
+      apply: ({ shardId }, ctx) => startOperator(ctx, shardId, releaseShard),
+      finish: awaitOutcome,
+    }),
   };
 }
 
@@ -268,10 +298,10 @@ async function checkRangeVersion(
   requireClusterVersion(ctx.member.state, rangePolicyVersion, rangePolicyName);
 }
 
-async function makeKeyspace(
-  ctx: LeaderContext,
-  request: CreateKeyspaceRequest,
-): Promise<{ keyspace: Keyspace | undefined; changes: string[] }> {
+type NewKeyspace = ResponseBody<CreateKeyspaceResponse>;
+type DroppedKeyspace = ResponseBody<DropKeyspaceResponse>;
+
+async function makeKeyspace(ctx: ChangeContext<NewKeyspace>, request: CreateKeyspaceRequest): Promise<NewKeyspace> {
   const { member, work, caller, until } = ctx;
   const policy = request.policy === undefined ? null : checkPolicy(request.policy);
   const basic = checkKeyspaceRequest(request, policy, chooseReplicaCount(member.state));
@@ -283,13 +313,62 @@ async function makeKeyspace(
   if (overrides.length > 0) requireClusterVersion(member.state, rangePolicyVersion, 'a keyspace with overrides');
   const spec = withRanges(basic, resolved, overrides);
   if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
+  // A new leader may still be removing what an earlier attempt had begun.
+  await until(() => member.state.keyspaces.named(name)?.phase !== 'planning');
+  const toResponse = (keyspaceId: number): NewKeyspace => ({
+    keyspace: keyspaceToWire({ ...member.state.keyspaces.find(keyspaceId), phase: 'creating' }),
+    changes: [],
+  });
   const keyspaceId = await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${spec.name}`], () =>
-    createKeyspace(ctx, spec),
+    createKeyspace(ctx, spec, (last) => ctx.commit(last, toResponse(last.keyspaceId))),
   );
-  if (request.wait) await until(() => member.state.keyspaces.get(keyspaceId)?.phase === 'ready');
+  return toResponse(keyspaceId);
+}
+
+async function awaitKeyspace(
+  { wait }: CreateKeyspaceRequest,
+  ctx: LeaderContext,
+  { response }: CommittedChange<NewKeyspace>,
+): Promise<NewKeyspace> {
+  if (!wait || response.keyspace === undefined) return response;
+  const { member, work, until } = ctx;
+  const { name, keyspaceId } = response.keyspace;
+  await until(() => member.state.keyspaces.get(keyspaceId)?.phase !== 'creating');
+  if (member.leading !== work && hasRequestId(ctx)) throw timeoutError(ctx);
   const keyspace = member.state.keyspaces.get(keyspaceId);
-  if (keyspace === undefined) throw new TypedFailure(keyspaceNotFound(spec.name, keyspaceId));
-  return { keyspace: keyspaceToWire(keyspace), changes: [] };
+  if (keyspace === undefined || keyspace.isDropped === true) throw new TypedFailure(keyspaceNotFound(name, keyspaceId));
+  return { ...response, keyspace: keyspaceToWire(keyspace) };
+}
+
+async function dropKeyspace(
+  { name }: DropKeyspaceRequest,
+  { member, work, caller, commit }: ChangeContext<DroppedKeyspace>,
+): Promise<DroppedKeyspace> {
+  const keyspace = member.state.keyspaces.named(name);
+  // A repeated request waits for the drop that it began.
+  if (keyspace === undefined || (keyspace.phase === 'planning' && keyspace.isDropped !== true)) {
+    const message = `no keyspace ${JSON.stringify(name)} to drop: see skerry keyspace list`;
+    throw new TypedFailure({ ...keyspaceNotFound(name, 0), message });
+  }
+  const response = { keyspace: keyspaceToWire(keyspace) };
+  await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
+    removeKeyspace(member, { kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }, (first) =>
+      commit(first, response),
+    ),
+  );
+  return response;
+}
+
+/** The leader completes an interrupted drop by itself. The name is free only afterwards. */
+async function awaitDrop(
+  _request: DropKeyspaceRequest,
+  ctx: LeaderContext,
+  { response }: CommittedChange<DroppedKeyspace>,
+): Promise<DroppedKeyspace> {
+  const isRemoved = (): boolean => ctx.member.state.keyspaces.get(response.keyspace?.keyspaceId ?? 0) === undefined;
+  await ctx.until(isRemoved);
+  if (!isRemoved()) throw timeoutError(ctx);
+  return response;
 }
 
 /** Describing a shard costs about as much as this many visits to one. */
@@ -323,6 +402,23 @@ function* listShards(
   return { shards, more: false };
 }
 
+async function drainStore(
+  { storeId, cancel, leadersOnly }: DrainStoreRequest,
+  ctx: ChangeContext<{ store: Store }>,
+): Promise<{ store: Store }> {
+  const { member, work, caller } = ctx;
+  if (!cancel && !leadersOnly) checkDrain(ctx, storeId);
+  const store = member.state.stores.find(storeId);
+  // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
+  if (leadersOnly && store.state === 'draining') return { store: storeToWire(store, member.state, work.view) };
+  const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
+  const response = { store: storeToWire({ ...store, state }, member.state, work.view) };
+  await work.eventWatch.onBehalfOf(caller.author.user, [`store ${storeId}`], () =>
+    ctx.commit({ kind: 'setStoreState', storeId, state }, response),
+  );
+  return response;
+}
+
 /** Rejects a drain that could never finish. */
 function checkDrain({ member, work }: LeaderContext, storeId: number): void {
   member.state.stores.find(storeId);
@@ -344,7 +440,7 @@ function planDrain(ctx: LeaderContext, storeId: number): { replicas: number; war
 }
 
 /** Removes a stopped store. The state machine checks that it holds no replicas. */
-async function removeStore({ member, work, caller }: LeaderContext, storeId: number): Promise<object> {
+async function removeStore({ member, work, caller, commit }: ChangeContext<object>, storeId: number): Promise<object> {
   member.state.stores.find(storeId);
   if (!work.view.isWarmedUp()) {
     const message = 'not all stores have reported to this placement leader yet: try again in a few seconds';
@@ -355,7 +451,7 @@ async function removeStore({ member, work, caller }: LeaderContext, storeId: num
     rejectPrecondition('STORE_CONNECTED', message);
   }
   await work.eventWatch.onBehalfOf(caller.author.user, [`store ${storeId}`], () =>
-    member.proposer.propose({ kind: 'removeStore', storeId }),
+    commit({ kind: 'removeStore', storeId }, {}),
   );
   return {};
 }

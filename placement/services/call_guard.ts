@@ -6,12 +6,13 @@ import { authorizationKey } from '../../src/access/token.js';
 import { anonymous, type Identity } from '../../src/model/identity.js';
 import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
 import type { Headers } from '../../src/net/rpc/channel.js';
-import { generationKey } from '../../src/net/rpc/member_rotation.js';
+import { generationKey, requestIdKey } from '../../src/net/rpc/member_rotation.js';
 import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls_acceptor.js';
 import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { forwardedKey } from '../members/member_connections.js';
 import type { AccessAuthor } from '../state/state_records.js';
+import { readRequestId, toRequestKey } from './request_ids.js';
 
 /**
  * Authenticates and authorizes calls. Every member decides from its own state. A member that forwards a call
@@ -68,6 +69,22 @@ export function authorizeRequest(
   );
 }
 
+/**
+ * A drop also deletes the grant that allowed it, but its user may still get the result. A request id that has
+ * had a record is never applied again.
+ */
+export function isRetryOfDrop(
+  { state }: PlacementMember,
+  path: string,
+  { metadata }: GuardedCall,
+  { author }: KnownCaller,
+  denial: TypedError,
+): boolean {
+  if (denial.detail?.$case !== 'permissionDenied' || !path.endsWith('.Admin/DropKeyspace')) return false;
+  const requestId = readRequestId(metadata);
+  return requestId !== undefined && state.requests.withKey(toRequestKey(requestId, author.user))?.path === path;
+}
+
 /** Returns the newest generation of the placement group that a client knows, or 0. */
 export function callerGeneration({ metadata }: Pick<GuardedCall, 'metadata'>): number {
   const generation = Number(metadata.get(generationKey)[0]);
@@ -107,10 +124,12 @@ export function auditCall(
   });
 }
 
-/** The headers that pass the caller's credentials and generation to the leader in a forwarded call. */
+/** The headers that pass the caller's credentials, generation and request id on to the leader. */
 export function headersFor(call: GuardedCall, { peer }: KnownCaller): Headers {
   const [authorization] = call.metadata.get(authorizationKey);
+  const requestId = readRequestId(call.metadata);
   const caller = {
+    ...(requestId !== undefined && { [requestIdKey]: requestId }),
     [callerKey]: JSON.stringify(peer),
     [generationKey]: String(callerGeneration(call)),
   };

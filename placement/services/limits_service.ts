@@ -3,17 +3,21 @@ import { keyspaceLimitsVersion } from '../../src/model/cluster_version.js';
 import type { HealthWarning, KeyspaceLimitsStatus, SetKeyspaceLimitsRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { quotaWarningShare } from '../limits.js';
+import type { ChangeContext } from './changes.js';
 import type { LeaderContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
 
 export async function setLimits(
-  ctx: LeaderContext,
+  ctx: ChangeContext<{ status: KeyspaceLimitsStatus }>,
   { keyspace: name, storageBytes, requestsPerSecond }: SetKeyspaceLimitsRequest,
 ): Promise<{ status: KeyspaceLimitsStatus }> {
-  const { state, proposer } = ctx.member;
+  const { state } = ctx.member;
   const { keyspaceId } = state.keyspaces.findNamed(name);
   requireClusterVersion(state, keyspaceLimitsVersion, 'setting keyspace limits');
-  await proposer.propose({ kind: 'setKeyspaceLimits', keyspaceId, storageBytes, requestsPerSecond });
+  const { status } = getLimits(ctx, name);
+  status.storageBytes = storageBytes ?? status.storageBytes;
+  status.requestsPerSecond = requestsPerSecond ?? status.requestsPerSecond;
+  await ctx.commit({ kind: 'setKeyspaceLimits', keyspaceId, storageBytes, requestsPerSecond }, { status });
   ctx.work.events.add('keyspace', `the limits of keyspace ${name} were set`, { user: ctx.caller.author.user });
   return getLimits(ctx, name);
 }

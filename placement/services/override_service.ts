@@ -5,7 +5,7 @@ import type { ClusterState } from '../state/cluster_state.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
-import type { LeaderContext } from './unary.js';
+import type { ChangeContext } from './changes.js';
 import { requireClusterVersion } from './version_check.js';
 import { listOverrides } from '../state/policy_export.js';
 
@@ -16,19 +16,14 @@ export function getOverrides(state: ClusterState, name: string): { overrides: Re
 }
 
 export async function removeOverrides(
-  { member, work, caller }: LeaderContext,
+  { member, work, caller, commit }: ChangeContext<{ removed: number }>,
   request: RemoveReplicaOverridesRequest,
 ): Promise<{ removed: number }> {
   const { state } = member;
   const keyspace = state.keyspaces.findNamed(request.keyspace);
   requireClusterVersion(state, rangePolicyVersion, 'removing an override');
   const { start, end } = selectKeys(state, keyspace, request);
-  const removed = await member.proposer.propose({
-    kind: 'removeOverrides',
-    keyspaceId: keyspace.keyspaceId,
-    start,
-    end,
-  });
+  const removed = await commit({ kind: 'removeOverrides', keyspaceId: keyspace.keyspaceId, start, end }, {});
   if (removed > 0) {
     const text = `${plural(removed, 'replica override')} of keyspace ${keyspace.name} removed`;
     work.events.add('keyspace', text, { user: caller.author.user });

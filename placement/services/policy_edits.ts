@@ -20,6 +20,7 @@ import { toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import type { ChangeContext } from './changes.js';
 import { readRanges } from './encoded_ranges.js';
 import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
@@ -51,7 +52,7 @@ interface EditResult {
   readonly update: PolicyUpdate;
 }
 
-export function setPolicy(ctx: LeaderContext, request: SetKeyspacePolicyRequest): Promise<EditResult> {
+export function setPolicy(ctx: ChangeContext<EditResult>, request: SetKeyspacePolicyRequest): Promise<EditResult> {
   return enqueueEdit(ctx, request, () => {
     const rules = checkPolicy(request.policy);
     checkPolicyFits(ctx.member, rules);
@@ -59,13 +60,13 @@ export function setPolicy(ctx: LeaderContext, request: SetKeyspacePolicyRequest)
   });
 }
 
-export function setRange(ctx: LeaderContext, request: SetKeyspaceRangeRequest): Promise<EditResult> {
+export function setRange(ctx: ChangeContext<EditResult>, request: SetKeyspaceRangeRequest): Promise<EditResult> {
   return enqueueEdit(ctx, request, (keyspace) => ({
     ranges: spliceRanges(keyspace, findRange(keyspace, request.range).position, request.range),
   }));
 }
 
-export function removeRange(ctx: LeaderContext, request: RemoveKeyspaceRangeRequest): Promise<EditResult> {
+export function removeRange(ctx: ChangeContext<EditResult>, request: RemoveKeyspaceRangeRequest): Promise<EditResult> {
   return enqueueEdit(ctx, request, (keyspace) => {
     const { position, name } = findRange(keyspace, request.range);
     if (position !== -1) return { ranges: spliceRanges(keyspace, position) };
@@ -106,7 +107,7 @@ interface EditQueue {
 /** The queues of each leadership, by the name of the keyspace. */
 const allQueues = new WeakMap<LeaderWork, Map<string, EditQueue>>();
 
-async function enqueueEdit(ctx: LeaderContext, request: EditRequest, edit: Edit): Promise<EditResult> {
+async function enqueueEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
   if (request.plan) return applyEdit(ctx, request, edit);
   const queues = getOrInsert(allQueues, ctx.work, () => new Map<string, EditQueue>());
   const queue = getOrInsert(queues, request.keyspace, () => ({ last: Promise.resolve(), length: 0 }));
@@ -123,7 +124,7 @@ async function enqueueEdit(ctx: LeaderContext, request: EditRequest, edit: Edit)
   }
 }
 
-async function applyEdit(ctx: LeaderContext, request: EditRequest, edit: Edit): Promise<EditResult> {
+async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
   const { member, work } = ctx;
   const { paced } = member;
   if (member.leading !== work || ctx.remainingMs() === 0) throw timeoutError(ctx);
@@ -149,7 +150,7 @@ async function applyEdit(ctx: LeaderContext, request: EditRequest, edit: Edit): 
   const update = { revision: await paced.run(computeRevision({ ...keyspace, rules, ranges })), differences };
   const replaced = requested !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
   if (member.leading !== work) throw timeoutError(ctx);
-  await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced });
+  await ctx.commit({ kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced }, { changes, update });
   recordEdit(ctx, keyspace, found);
   return { changes, update };
 }

@@ -2,20 +2,23 @@ import type { ClusterSetting, HealthWarning, SetSettingsRequest } from '../../sr
 import type { LeaderWork } from '../leader/leader_work.js';
 import { settingsAttemptsMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';
-import type { LeaderContext } from './unary.js';
+import type { ChangeContext } from './changes.js';
 
 export async function setSettings(
-  { member, work, caller }: LeaderContext,
+  { work, caller, commit }: ChangeContext<{ settings: ClusterSetting[] }>,
   { values }: SetSettingsRequest,
 ): Promise<{ settings: ClusterSetting[] }> {
   const before = work.settings.list();
   for (let attempt = 1; ; attempt++) {
-    const outcome = await member.proposer.tryPropose(work.settings.toCommand(values));
-    if (outcome.ok) break;
-    // A concurrent change came first. This one is validated again on top of it.
-    const { detail } = outcome.error;
-    const isConflict = detail?.$case === 'failedPrecondition' && detail.value.reason === 'VERSION_NOT_MATCH';
-    if (!isConflict || attempt === settingsAttemptsMax) throw new TypedFailure(outcome.error);
+    try {
+      await commit(work.settings.toCommand(values), {});
+      break;
+    } catch (error) {
+      // A concurrent change came first. This one is validated again on top of it.
+      const detail = error instanceof TypedFailure ? error.typed.detail : undefined;
+      const isConflict = detail?.$case === 'failedPrecondition' && detail.value.reason === 'VERSION_NOT_MATCH';
+      if (!isConflict || attempt === settingsAttemptsMax) throw error;
+    }
   }
   const settings = work.settings.list();
   for (const [at, { name, value }] of settings.entries()) {

@@ -23,6 +23,7 @@ import {
   identifyCaller,
   headersFor,
   isForwarded,
+  isRetryOfDrop,
   type KnownCaller,
   authorizeRequest,
 } from './call_guard.js';
@@ -60,7 +61,7 @@ export async function catchUp(ctx: UnaryContext): Promise<void> {
 }
 
 /** Every reply has a field for its typed error. */
-interface UnaryReply {
+export interface UnaryReply {
   error: TypedError | undefined;
 }
 
@@ -69,7 +70,7 @@ export type UnaryCall<Q> = Pick<ServerUnaryCall<Q, unknown>, 'request' | 'metada
 export type UnaryHandler<Q, A> = (call: UnaryCall<Q>, callback: sendUnaryData<A>) => void;
 
 type Method<Q, A> = MethodDefinition<Q, A>;
-type ResponseBody<A> = Omit<A, 'error'>;
+export type ResponseBody<A> = Omit<A, 'error'>;
 
 /** A call that any member serves from its own state. */
 export function local<Q extends object, A extends UnaryReply>(
@@ -200,7 +201,7 @@ export function serve<Q extends object, A extends UnaryReply>(
       callback(null, reply);
     };
     const denied = authorizeRequest(member, method.path, call.request, ctx.caller);
-    if (denied !== null) {
+    if (denied !== null && !isRetryOfDrop(member, method.path, call, ctx.caller, denied)) {
       respond(rejected(denied));
       return;
     }

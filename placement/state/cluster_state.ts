@@ -7,34 +7,33 @@ import {
   versionConflict,
   versionHoldKey,
 } from '../../src/model/cluster_version.js';
-import { membersMax, overridesMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
+import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
-import { alreadyExists, serverIsBusy } from '../../src/model/wire_errors.js';
+import { alreadyExists } from '../../src/model/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
 import { GapTable } from './gap_table.js';
-import { subtractSpan, toHexSpan, wholeKeyspace } from './hex_spans.js';
+import { wholeKeyspace } from './hex_spans.js';
 import { containsId, excludeId } from './id_ranges.js';
 import { KeyspaceTable } from './keyspace_table.js';
 import { type MemberCommand, MemberTable } from './member_table.js';
 import { MetadataTable } from './metadata_table.js';
-import { type OperatorRecord, OperatorRecords } from './operator_records.js';
+import { OperatorRecords } from './operator_records.js';
+import { OverrideCommands } from './override_commands.js';
 import { OverrideTable } from './override_table.js';
 import type {
   KeyspaceRecord,
-  KeyspaceSpan,
-  OverrideSpan,
   MetaRecord,
   RecoveryRecord,
   ShardRecord,
   ShardTarget,
-  DesiredReplicas,
   StoredStoreState,
   StoreRecord,
 } from './state_records.js';
 import { defaultKeyspaceName, epochIsNewer, isCompletedBy, mayChooseAgain, toShardRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
+import { RequestTable } from './request_table.js';
 import { ShardTable } from './shard_table.js';
 import { skipAccessCounters, skipCounters } from './skipped_ids.js';
 import { StateChanges } from './state_changes.js';
@@ -65,6 +64,12 @@ export class ClusterState {
   readonly members = new MemberTable();
   readonly operators = new OperatorRecords();
   readonly access = new AccessTable();
+  readonly requests = new RequestTable();
+  readonly #overrideCommands: OverrideCommands = new OverrideCommands(
+    this,
+    () => this.#changes,
+    () => this.#nextOverrideId(),
+  );
   #meta = firstMeta;
   #changes = new StateChanges();
 
@@ -121,7 +126,10 @@ export class ClusterState {
 
   apply(command: PlacementCommand): CommandOutcome {
     try {
-      return { ok: true, value: this.#execute(command) };
+      const { claim } = command;
+      const execute = (): number => this.#execute(command);
+      if (claim === undefined) return { ok: true, value: execute() };
+      return { ok: true, value: this.requests.applyOnce(claim, this.generation, this.#changes.requests, execute) };
     } catch (error) {
       if (!(error instanceof TypedFailure)) throw error;
       return { ok: false, error: error.typed };
@@ -133,6 +141,7 @@ export class ClusterState {
    * TypedFailure before it changes anything.
    */
   readonly #commands: { readonly [K in CommandKind]: (command: StateCommand<K>) => number } = {
+    recordRequest: () => 0,
     bootstrap: (command) => this.#bootstrap(command),
     registerStore: (command) => this.#registerStore(command),
     requireVersion: (command) => this.#requireVersion(command),
@@ -145,15 +154,16 @@ export class ClusterState {
     dropKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.find(keyspaceId)),
     shrinkKeyspace: (command) => this.#shrinkKeyspace(command),
     setKeyspaceRules: (command) => this.#setKeyspaceRules(command),
-    removeOverrides: ({ keyspaceId, start, end }) => this.#removeOverrides({ keyspaceId, start, end }),
+    removeOverrides: ({ keyspaceId, start, end }) => this.#overrideCommands.removeOverrides({ keyspaceId, start, end }),
     setKeyspaceLimits: (command) => this.#setKeyspaceLimits(command),
     markKeyspaceReady: ({ keyspaceId }) => this.#markKeyspaceReady(keyspaceId),
     updateShards: ({ shards }) => shards.filter((shard) => this.#updateShard(shard)).length,
     allocateIds: ({ count }) => this.#allocate(count),
     allocateSession: (command) => this.#allocateSession(command),
     skipIds: ({ restoredAtMs }) => this.#skipIds(restoredAtMs),
-    startOperator: (command) => this.#startOperator(command),
-    recordOperators: ({ operators }) => operators.filter((record) => this.#recordOperator(record)).length,
+    startOperator: (command) => this.#overrideCommands.startOperator(command),
+    recordOperators: ({ operators }) =>
+      operators.filter((record) => this.#overrideCommands.recordOperator(record)).length,
     recordFindings: ({ findings: scrubResults }) =>
       scrubResults.filter((result) => this.#recordScrubResult(result)).length,
     buryStores: ({ storeIds }) => this.#tombstoneStores(storeIds),
@@ -256,7 +266,7 @@ export class ClusterState {
     }
     this.stores.delete(store);
     this.#changes.stores.add(storeId);
-    this.#forgetLearnersOn(storeId);
+    this.#overrideCommands.forgetLearnersOn(storeId);
     return storeId;
   }
 
@@ -269,7 +279,7 @@ export class ClusterState {
     this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
     const requested = { ...(rules && { rules }), ...(ranges && { ranges }) };
     this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested });
-    if (overrides !== undefined) this.#putOverrides({ keyspaceId, ...wholeKeyspace }, overrides);
+    if (overrides !== undefined) this.#overrideCommands.putOverrides({ keyspaceId, ...wholeKeyspace }, overrides);
     return keyspaceId;
   }
 
@@ -304,7 +314,7 @@ export class ClusterState {
     this.#dropShards(keyspaceId, Infinity);
     this.shards.forgetKeyspace(keyspaceId);
     if (this.gaps.delete(keyspaceId)) this.#changes.gaps.add(keyspaceId);
-    this.#putOverrides({ keyspaceId, ...wholeKeyspace }, []);
+    this.#overrideCommands.putOverrides({ keyspaceId, ...wholeKeyspace }, []);
     this.keyspaces.delete(keyspace);
     if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
     this.#changes.keyspaces.add(keyspaceId);
@@ -461,112 +471,7 @@ export class ClusterState {
 
   /** Converts all shard targets to overrides, if the cluster version has overrides. */
   convertTargets(): void {
-    if (!this.usesOverrides) return;
-    // Members that loaded their rows at different times must assign the same ids.
-    for (const target of [...this.targets.all()].sort((a, b) => a.shardId - b.shardId)) {
-      this.targets.delete(target.shardId);
-      this.#changes.targets.add(target.shardId);
-      this.#putTarget(target.shardId, target);
-    }
-  }
-
-  /** From rangePolicyVersion, only commands and operators from before its activation still have targets. */
-  #putTarget(shardId: number, { voters, learnerStoreIds }: DesiredReplicas): void {
-    const shard = this.shards.get(shardId);
-    if (shard === undefined) return;
-    if (!this.usesOverrides) {
-      if (voters === 0) this.targets.delete(shardId);
-      else this.targets.put({ shardId, voters, learnerStoreIds });
-      this.#changes.targets.add(shardId);
-      return;
-    }
-    const span = { keyspaceId: shard.keyspaceId, ...toHexSpan(shard) };
-    // A target has a number of voters even if only a learner was requested.
-    const isUsual = voters === this.keyspaces.get(shard.keyspaceId)?.replicaCount;
-    const learners = learnerStoreIds.filter((storeId) => !this.wasRemoved(storeId)).sort((a, b) => a - b);
-    this.#putOverrides(span, [{ ...span, voters: isUsual ? 0 : voters, learnerStoreIds: [...new Set(learners)] }]);
-  }
-
-  #putOverrides(span: KeyspaceSpan, parts: readonly OverrideSpan[]): void {
-    const changed = this.overrides.replace(span, parts, () => {
-      const { nextOverrideId = 1 } = this.#meta;
-      this.#setMeta({ nextOverrideId: nextOverrideId + 1 });
-      return nextOverrideId;
-    });
-    for (const overrideId of changed) this.#changes.overrides.add(overrideId);
-    if (changed.length > 0) this.#changes.ruleSpans.push(span);
-  }
-
-  #removeOverrides(span: KeyspaceSpan): number {
-    const count = this.overrides.overlapping(span.keyspaceId, span).length;
-    this.#putOverrides(span, []);
-    // An operator that fails later must not restore the removed overrides.
-    for (const record of this.operators.running()) {
-      const before = record.overridesBefore;
-      if (before?.keyspaceId !== span.keyspaceId) continue;
-      const parts = before.parts.flatMap((part) => subtractSpan(part, span));
-      this.operators.update({ ...record, overridesBefore: { ...before, parts } });
-      this.#changes.operators.add(record.operatorId);
-    }
-    return count;
-  }
-
-  /** A store that was removed can never have a learner again. */
-  #forgetLearnersOn(storeId: number): void {
-    const affected = [...this.overrides.all()].filter(({ learnerStoreIds }) => learnerStoreIds.includes(storeId));
-    for (const { keyspaceId, start, end } of affected.sort((a, b) => a.overrideId - b.overrideId)) {
-      const span = { keyspaceId, start, end };
-      this.#putOverrides(span, this.overrides.preview({ ...span, removeLearnerOn: storeId }));
-    }
-  }
-
-  #startOperator({ operator, target, override }: StateCommand<'startOperator'>): number {
-    const { operatorId, shardId } = operator;
-    this.shards.find(shardId);
-    if (this.operators.isFull) throw new TypedFailure(serverIsBusy('placement.operators', operatorsBusyRetryMs));
-    if (override !== undefined) {
-      const { keyspaceId, start, end } = override;
-      const parts = this.overrides.within(override);
-      if (this.overrides.size >= overridesMax && parts.length === 0) {
-        const remedy = 'use ranges in the policy, and remove overrides with skerry keyspace overrides remove';
-        rejectPrecondition('TOO_MANY_OVERRIDES', `a cluster can have at most ${overridesMax} overrides: ${remedy}`);
-      }
-      const isNew = this.operators.update({ ...operator, overridesBefore: { keyspaceId, start, end, parts } });
-      if (isNew) this.#putOverrides(override, this.overrides.preview(override));
-    } else {
-      const before = this.targets.get(shardId) ?? this.#findOverrideOf(shardId);
-      const targetBefore = { voters: before?.voters ?? 0, learnerStoreIds: before?.learnerStoreIds ?? [] };
-      const isNew = this.operators.update(target === null ? operator : { ...operator, targetBefore });
-      if (isNew && target !== null) this.#putTarget(shardId, target);
-    }
-    this.#changes.operators.add(operatorId);
-    return operatorId;
-  }
-
-  #findOverrideOf(shardId: number): DesiredReplicas | undefined {
-    const shard = this.shards.find(shardId);
-    return this.overrides.overlapping(shard.keyspaceId, toHexSpan(shard))[0];
-  }
-
-  /** Returns whether the record was accepted. A record that arrives after the operator's end is ignored. */
-  #recordOperator(record: OperatorRecord): boolean {
-    const { operatorId, shardId } = record;
-    const running = this.operators.isRunning(operatorId) ? this.operators.get(operatorId) : undefined;
-    const { targetBefore, overridesBefore } = running ?? {};
-    if (record.endedAtWallMs === 0) {
-      const undo = { ...(targetBefore && { targetBefore }), ...(overridesBefore && { overridesBefore }) };
-      const taken = this.operators.update({ ...record, ...undo });
-      if (taken) this.#changes.operators.add(operatorId);
-      return taken;
-    }
-    const dropped = this.operators.end(record);
-    if (dropped === false) return false;
-    for (const id of [operatorId, ...dropped]) this.#changes.operators.add(id);
-    if (record.state === 'success') return true;
-    if (targetBefore !== undefined) this.#putTarget(shardId, targetBefore);
-    if (overridesBefore !== undefined && this.keyspaces.get(overridesBefore.keyspaceId) !== undefined)
-      this.#putOverrides(overridesBefore, overridesBefore.parts);
-    return true;
+    this.#overrideCommands.convertTargets();
   }
 
   #recordScrubResult({ shardId, verdict }: ScrubResult): boolean {
@@ -619,6 +524,12 @@ export class ClusterState {
     return this.#changeMembers(command);
   }
 
+  #nextOverrideId(): number {
+    const { nextOverrideId = 1 } = this.#meta;
+    this.#setMeta({ nextOverrideId: nextOverrideId + 1 });
+    return nextOverrideId;
+  }
+
   #nextMetadataVersion(): number {
     this.#setMeta({ metadataVersion: this.#meta.metadataVersion + 1 });
     return this.#meta.metadataVersion;
@@ -656,7 +567,7 @@ export class ClusterState {
   #putStore(store: StoreRecord): void {
     this.stores.put(store);
     this.#changes.stores.add(store.storeId);
-    if (store.state === 'tombstone') this.#forgetLearnersOn(store.storeId);
+    if (store.state === 'tombstone') this.#overrideCommands.forgetLearnersOn(store.storeId);
   }
 
   #putKeyspace(keyspace: KeyspaceRecord): void {
@@ -695,5 +606,3 @@ const firstMeta: MetaRecord = {
   hadDefaultKeyspace: false,
   clusterVersion: initialClusterVersion,
 };
-/** The retry delay when too many operators are recorded. Operators finish within minutes. */
-const operatorsBusyRetryMs = 10_000;

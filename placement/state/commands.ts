@@ -6,6 +6,7 @@ import type { Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import type { OperatorRecord } from './operator_records.js';
+import type { RequestClaim } from './request_table.js';
 import type {
   AccessAuthor,
   DesiredReplicas,
@@ -18,7 +19,14 @@ import type {
 } from './state_records.js';
 
 /** The commands in the placement group's log. They are deterministic, and allocate ids from the state. */
-export type PlacementCommand =
+export type PlacementCommand = CommandBody & {
+  /** The administrative request that this command completes. */
+  readonly claim?: RequestClaim;
+};
+
+type CommandBody =
+  /** Records only its claim, for a request that was rejected or needed no other command. Result: 0. */
+  | { readonly kind: 'recordRequest' }
   /** Gives the cluster its id, unless it has one. Result: the id. */
   | { readonly kind: 'bootstrap'; readonly clusterId: number }
   /**

@@ -13,6 +13,7 @@ import { StateChanges } from './state_changes.js';
  *   'd' shard                't' shard target                'r' recovery   'p' placement member
  *   'o' operator             'f' shard whose replicas differ                'x' replica override
  *   'c' access rules, one row as their proto                                'g' gaps of a keyspace
+ *   'q' result of an administrative request
  *
  * An entry of the metadata table is 'p' ‖ 'v' ‖ its key, with the value version u64 ‖ bytes.
  */
@@ -28,6 +29,7 @@ const jsonKinds = {
   members: 0x70,
   operators: 0x6f,
   scrubResults: 0x66,
+  requests: 0x71,
 } as const;
 const jsonTables = Object.keys(jsonKinds) as (keyof typeof jsonKinds)[];
 const kinds = { ...jsonKinds, applied: 0x61, shard: 0x64, meta: 0x6d, metadata: 0x76, access: 0x63 } as const;
@@ -69,7 +71,7 @@ export function catalogRows(state: ClusterState): StateRow[] {
   return changedRows(state, catalogChanges(state));
 }
 
-/** All rows of a state, except those of operators. */
+/** All rows of a state, except those of operators and requests. */
 export function rowsWithoutOperators(state: ClusterState): StateRow[] {
   const changes = catalogChanges(state);
   for (const { shardId } of state.shards.all()) changes.shards.add(shardId);

@@ -20,6 +20,8 @@ export class StateChanges {
   readonly recoveries = new Set<number>();
   readonly members = new Set<number>();
   readonly operators = new Set<number>();
+  /** The sequence numbers of request records. */
+  readonly requests = new Set<number>();
   /** The shards whose replicas were found to differ, or to be equal again. */
   readonly scrubResults = new Set<number>();
   /** Keys of the metadata table. */

@@ -33,8 +33,9 @@ export type AccessRequirement =
 const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequirement, string>>>>> = {
   Access: { admin: 'Get Change' },
   Admin: {
+    user: 'NewRequestId',
     'cluster-read':
-      'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores ' +
+      'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores WaitOperator ' +
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests ' +
       'GetSettings ListEvents PlanDrain ListReplicaOverrides LocateKey',
     cluster:

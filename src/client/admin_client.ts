@@ -46,6 +46,7 @@ import {
   validateTimeoutMs,
   validateWholeNumber,
 } from './core/arguments.js';
+import { AdminChanges } from './core/admin_changes.js';
 import { createKeyspace, type KeyspaceCalls } from './core/create_keyspace.js';
 import { invalidArgument, SkerryError } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
@@ -118,15 +119,17 @@ const limitNames: ReadonlySet<string> = new Set(['storageBytes', 'requestsPerSec
 /**
  * A typed client for the Admin service, which any placement member serves.
  *
- * If the connection is lost during a change, the call rejects with UNDETERMINED, and the caller must check
- * whether the change was applied. createKeyspace() makes this check itself.
+ * A change carries a request id and is retried until its timeout, but applied at most once. If it has no
+ * result by then, the call rejects with UNDETERMINED. Below cluster version 12, a lost connection does so too.
  */
 export class AdminClient {
   readonly #connection: PlacementConnection;
+  readonly #changes: AdminChanges;
   readonly #waitMs: number;
 
   private constructor(connection: PlacementConnection, waitMs: number) {
     this.#connection = connection;
+    this.#changes = new AdminChanges(connection);
     this.#waitMs = waitMs;
   }
 
@@ -154,20 +157,27 @@ export class AdminClient {
     return { ...this.#limits(isDryRun, false), attemptMs: this.#connection.timeoutMs };
   }
 
-  #call<Request, Reply extends TypedReply>(
-    method: RpcMethod<Request & { clusterId: number }, Reply>,
+  /** Adds the cluster id. @throws SkerryError INVALID_ARGUMENT if the request cannot be encoded */
+  #complete<Request>(
+    method: RpcMethod<Request & { clusterId: number }, unknown>,
     request: Request,
-    limits: CallLimits,
-  ): Promise<Reply> {
-    const { clusterId, members } = this.#connection.placement;
-    const complete = { ...request, clusterId };
+  ): Request & { clusterId: number } {
+    const complete = { ...request, clusterId: this.clusterId };
     try {
       method.requestSerialize(complete);
     } catch (error) {
       const message = `the arguments do not have the fields and types of ${method.path}: ${errorMessage(error)}`;
-      return Promise.reject(invalidArgument('request', 'WRONG_TYPE', message));
+      throw invalidArgument('request', 'WRONG_TYPE', message);
     }
-    return members.call(method, complete, limits);
+    return complete;
+  }
+
+  async #call<Request, Reply extends TypedReply>(
+    method: RpcMethod<Request & { clusterId: number }, Reply>,
+    request: Request,
+    limits: CallLimits,
+  ): Promise<Reply> {
+    return this.#connection.placement.members.call(method, this.#complete(method, request), limits);
   }
 
   #read<Request, Reply extends TypedReply>(
@@ -177,27 +187,28 @@ export class AdminClient {
     return this.#call(method, request, this.#limits(true, false));
   }
 
-  #change<Request, Reply extends TypedReply>(
+  async #change<Request, Reply extends TypedReply>(
     method: RpcMethod<Request & { clusterId: number }, Reply>,
     request: Request,
-    wait = false,
+    limits = this.#limits(false, false),
   ): Promise<Reply> {
-    return this.#call(method, request, this.#limits(false, wait));
+    return this.#changes.send(method, this.#complete(method, request), limits);
   }
 
   async #operator<Request extends { wait: boolean }, Reply extends TypedReply & { operator?: Operator | undefined }>(
     method: RpcMethod<Request & { clusterId: number }, Reply>,
     request: Request,
     ids: readonly (keyof Request & string)[],
+    wanted: OperatorState = OperatorState.SUCCESS,
   ): Promise<Operator> {
     checkIsObject(request, `{ ${ids.join(', ')} }`);
     for (const id of ids) validateWholeNumber(Number(request[id]), id, 0, Number.MAX_SAFE_INTEGER);
-    const operator = must((await this.#change(method, request, request.wait)).operator, 'an operator in the reply');
-    const isUnfinished = operator.state === OperatorState.CREATED || operator.state === OperatorState.RUNNING;
-    if (!request.wait || !isUnfinished) return operator;
-    // Placement limits the time of a call, and then returns the operator as it is.
-    const message = `the wait has ended, but operator ${operator.operatorId} continues: see skerry operator list`;
-    throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_UNFINISHED' } });
+    return this.#changes.runOperator(
+      method,
+      this.#complete(method, request),
+      this.#limits(false, request.wait),
+      wanted,
+    );
   }
 
   /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
@@ -211,7 +222,7 @@ export class AdminClient {
       policy: () => this.#call(AdminService.getKeyspacePolicy, { keyspace: name }, { deadlineMs, repeatable: true }),
       list: () => this.listKeyspaces(),
       create: async () => {
-        const reply = await this.#change(AdminService.createKeyspace, request, request.wait);
+        const reply = await this.#change(AdminService.createKeyspace, request, { deadlineMs, repeatable: false });
         return must(reply.keyspace, 'a keyspace in the reply');
       },
     };
@@ -336,7 +347,7 @@ export class AdminClient {
     const values = Object.fromEntries(
       Object.entries(changes).map(([name, to]) => [name, to === null ? '' : String(to)]),
     );
-    return (await this.#call(AdminService.setSettings, { values }, this.#limits(true, false))).settings;
+    return (await this.#change(AdminService.setSettings, { values }, this.#limits(true, false))).settings;
   }
 
   /** Lists the events that match, oldest first. `more` is true if `limit` has left out older ones. */
@@ -426,7 +437,17 @@ export class AdminClient {
    * finished, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
   async cancelOperator(operatorId: number, wait = false): Promise<Operator> {
-    return this.#operator(AdminService.cancelOperator, { operatorId, wait }, ['operatorId']);
+    return this.#operator(AdminService.cancelOperator, { operatorId, wait }, ['operatorId'], OperatorState.CANCELED);
+  }
+
+  /**
+   * Waits until an operator has succeeded, for at most `waitMs` and through changes of the placement leader.
+   * @throws SkerryError FAILED_PRECONDITION OPERATOR_CANCELED, OPERATOR_TIMEOUT or OPERATOR_REPLACED if it has
+   * failed; UNDETERMINED OPERATOR_UNFINISHED after `waitMs`; OPERATOR_NOT_FOUND
+   */
+  async waitOperator(operatorId: number): Promise<Operator> {
+    validateWholeNumber(operatorId, 'operatorId', 1, Number.MAX_SAFE_INTEGER);
+    return this.#changes.waitOperator(operatorId, this.#limits(true, true).deadlineMs, OperatorState.SUCCESS);
   }
 
   /** Explains what the placement service plans to do with a shard, and what is blocking it. */
@@ -446,7 +467,8 @@ export class AdminClient {
     const ranges = encodeRanges((policy as KeyspacePolicy | undefined)?.ranges);
     await this.#checkPolicy(policy);
     const request = { keyspace, policy, plan, ranges };
-    return (await this.#call(AdminService.setKeyspacePolicy, request, this.#policyLimits(plan))).changes;
+    if (!plan) return (await this.#change(AdminService.setKeyspacePolicy, request)).changes;
+    return (await this.#call(AdminService.setKeyspacePolicy, request, this.#policyLimits(true))).changes;
   }
 
   /** The encoder drops unknown fields, and an earlier placement service ignores the rules that it lacks. */
@@ -505,7 +527,7 @@ export class AdminClient {
     if (storageBytes !== undefined) validateWholeNumber(storageBytes, 'storageBytes', 0, Number.MAX_SAFE_INTEGER);
     if (requestsPerSecond !== undefined) validateWholeNumber(requestsPerSecond, 'requestsPerSecond', 0, 2 ** 32 - 1);
     const request = { keyspace, storageBytes, requestsPerSecond };
-    const { status } = await this.#call(AdminService.setKeyspaceLimits, request, this.#limits(true, false));
+    const { status } = await this.#change(AdminService.setKeyspaceLimits, request, this.#limits(true, false));
     return must(status, 'a status in the reply');
   }
 
@@ -622,7 +644,7 @@ export class AdminClient {
     options: { readonly acceptClocks?: boolean | undefined } = {},
   ): Promise<Omit<RepairTimeResponse, 'error'>> {
     const request = { acceptClocks: options.acceptClocks ?? false };
-    return this.#call(AdminService.repairTime, request, this.#limits(true, true));
+    return this.#change(AdminService.repairTime, request, this.#limits(true, true));
   }
 
   close(): void {

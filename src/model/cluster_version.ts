@@ -16,7 +16,8 @@
  *  10  policies and replica overrides for ranges of keys; stores delete the tombstones of replicas; old
  *      evictions of sessions count as expiries
  *  11  the gateway commits with the tickets of its callers; write runs with different keys
- *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range
+ *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
+ *      request ids of administrative changes
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -115,6 +116,9 @@ export const slotRulesVersion = 12;
 
 /** Every placement member serves the edits of single ranges, and checks a policy's expected revision. */
 export const policyEditVersion = 12;
+
+/** The first version in which placement records the results of administrative requests by their ids. */
+export const adminRequestVersion = 12;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

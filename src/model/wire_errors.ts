@@ -183,3 +183,6 @@ export function operatorNotFound(operatorId: number): TypedError {
 
 /** The reason with which a store rejects a step of a recovery that can never succeed any more. */
 export const recoveryOutdatedReason = 'RECOVERY_OUTDATED';
+
+/** The reason with which placement rejects a request id whose record it may have evicted. */
+export const requestExpiredReason = 'REQUEST_ID_EXPIRED';

@@ -62,6 +62,8 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.GetActivity': 'UDDDD+++',
   'Admin.ListSlowRequests': 'UDDDD+++',
   'Admin.ListOperators': 'UDDDD+++',
+  'Admin.WaitOperator': 'UDDDD+++',
+  'Admin.NewRequestId': 'U+++++++',
   'Admin.CancelOperator': 'UDDDD+++',
   'Admin.RepairTime': 'UDDDD+++',
   'Admin.VerifyShard': 'UDDDD+++',

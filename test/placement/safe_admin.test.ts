@@ -130,17 +130,13 @@ t.test('health names the command for a store that came back empty, and warns of 
 });
 
 t.test('a wait that ends before its operator fails, and the operator continues', async (t) => {
-  const { clock, cluster, member } = await startWholeCluster(t, { stores: 4, placements: 1 }, { splitKeys: [] });
+  const { clock, cluster } = await startWholeCluster(t, { stores: 4, placements: 1 }, { splitKeys: [] });
   const { shardId, replicas } = must(cluster.shards()[0], 'a shard');
   const free = cluster.stores.find(({ storeId }) => replicas.every((one) => one.storeId !== storeId));
   const { replicas: held } = must(free?.store, 'a store without the shard');
   held.acceptSnapshot = () => false;
-  const admin = await clock.resolve(cluster.admin());
+  const admin = await clock.resolve(cluster.admin(undefined, 12_000));
   t.teardown(() => admin.close());
-  // Ten minutes of virtual time would be costly, so the member's limit is shortened.
-  const { waiters } = must(member(0).member, 'a member');
-  const wait = waiters.wait.bind(waiters);
-  waiters.wait = (condition, timeoutMs) => wait(condition, Math.min(timeoutMs, 10_000));
   const adding = admin.addReplica({ shardId, storeId: held.storeId, learner: false, wait: true });
   await assertRejects(t, clock.resolve(adding), { code: 'UNDETERMINED', details: { reason: 'OPERATOR_UNFINISHED' } });
   t.equal((await clock.resolve(admin.listOperators())).length, 1);

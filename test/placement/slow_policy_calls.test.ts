@@ -41,10 +41,10 @@ t.test("placement may use the client's whole timeout to plan a policy", async (t
   await assertRejects(t, setPolicy(false), { code: 'UNDETERMINED' });
 });
 
-t.test('a dry run is repeated after a lost response, but a change is not', async (t) => {
+t.test('a dry run and a change are repeated after a lost response', async (t) => {
   const { faults, setPolicy } = await setUp(t);
   faults.losses = 1;
   await t.resolves(setPolicy(true));
   faults.losses = 1;
-  await assertRejects(t, setPolicy(false), { code: 'UNDETERMINED' });
+  await t.resolves(setPolicy(false));
 });

@@ -4,6 +4,9 @@ import type { MemberList } from '../../gen/skerry/v1/members.js';
 /** The gRPC metadata key with the newest generation of the placement group that a client knows (INV-58). */
 export const generationKey = 'skerry-generation';
 
+/** The gRPC metadata key with the id of an administrative change, which is the same in all its attempts. */
+export const requestIdKey = 'skerry-request-id';
+
 /** Tracks the addresses of the placement members and chooses the member for the next call. */
 export class MemberRotation {
   readonly #configured: readonly string[];

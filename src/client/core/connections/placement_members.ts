@@ -4,10 +4,11 @@ import { type Runtime, sleep } from '../../../base/runtime.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { MemberList } from '../../../gen/skerry/v1/members.js';
 import { PlacementService } from '../../../gen/skerry/v1/placement.js';
+import { requestExpiredReason } from '../../../model/wire_errors.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../../net/rpc/channel.js';
 import { RpcError } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
-import { generationKey, MemberRotation } from '../../../net/rpc/member_rotation.js';
+import { generationKey, MemberRotation, requestIdKey } from '../../../net/rpc/member_rotation.js';
 import { closedError, SkerryError, withKeyspaceName } from '../../errors.js';
 import { memberConnectMs, retryDelays } from '../../limits.js';
 import { placementCallTimeoutMs } from '../../../base/limits.js';
@@ -23,8 +24,10 @@ export interface CallLimits {
   readonly deadlineMs: number;
   /** Whether the call is safe to retry even if an earlier attempt may have been applied. */
   readonly repeatable: boolean;
-  /** The timeout of one attempt at one member. Only calls that can take seconds need to set it. */
+  /** The timeout of one attempt at one member. See attemptTimeoutMs() for the default. */
   readonly attemptMs?: number;
+  /** The id with which placement recognizes the attempts of one administrative change. */
+  readonly requestId?: string;
 }
 
 /**
@@ -81,7 +84,7 @@ export class PlacementMembers extends MemberRotation {
   /**
    * Makes one call, trying one member after another until one responds.
    * @throws SkerryError the error in the reply, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED if a
-   * call that is not safe to retry was interrupted.
+   * call that is not safe to retry was interrupted, or if a change with a request id got no result.
    */
   async call<Request extends object, Reply extends TypedReply>(
     method: RpcMethod<Request, Reply>,
@@ -96,12 +99,15 @@ export class PlacementMembers extends MemberRotation {
     let hasOwnResponse = false;
     /** The longest pause that a busy member has asked for in the current round. */
     let retryAfterMs = 0;
+    const { requestId } = limits;
+    /** The last attempt of a change with a request id that may have been applied. */
+    let unresolved: SkerryError | null = null;
     for (let failures = 0; !this.#closed; failures++) {
       const remainingMs = limits.deadlineMs - this.#runtime.nowMs();
       if (remainingMs <= 0) break;
       const address = this.current;
-      const timeoutMs = Math.min(remainingMs, limits.attemptMs ?? placementCallTimeoutMs);
-      const outcome = await this.#attempt(address, method, request, timeoutMs);
+      const timeoutMs = Math.min(remainingMs, attemptTimeoutMs(limits));
+      const outcome = await this.#attempt(address, method, request, timeoutMs, requestId);
       if (outcome.reply !== null && outcome.reply.error === undefined) return outcome.reply;
       if (outcome.reply?.error !== undefined) {
         const error = outcome.reply.error;
@@ -109,7 +115,7 @@ export class PlacementMembers extends MemberRotation {
         // Another cluster may have taken over the address of one member.
         if (error.detail?.$case === 'clusterMismatch') mismatch = error;
         else if (action === 'rotate' || action === 'backOff') hasOwnResponse = true;
-        else throw toSkerryError(withKeyspaceName(error, request));
+        else throw toFinalError(withKeyspaceName(error, request), unresolved);
         if (error.detail?.$case === 'serverIsBusy')
           retryAfterMs = Math.max(retryAfterMs, error.detail.value.retryAfterMs);
         reasons.set(address, error.message);
@@ -124,15 +130,17 @@ export class PlacementMembers extends MemberRotation {
           throw interruptedError(address, method.path, outcome.reason);
         }
       }
+      if (requestId !== undefined && outcome.written)
+        unresolved = interruptedError(address, method.path, outcome.reply?.error?.message ?? outcome.reason);
       this.advancePast(address);
       if ((failures + 1) % this.addresses.length !== 0) continue;
-      if (mismatch !== null && !hasOwnResponse) throw toSkerryError(mismatch);
+      if (mismatch !== null && !hasOwnResponse) throw unresolved ?? toSkerryError(mismatch);
       const hintMs = Math.min(retryAfterMs, limits.deadlineMs - this.#runtime.nowMs());
       [mismatch, hasOwnResponse, retryAfterMs] = [null, false, 0];
       await sleep(this.#runtime, Math.max(hintMs, backoffMs(failures, retryDelays, this.#runtime.random())));
     }
-    if (this.#closed) throw closedError();
-    throw unavailable(this.addresses, new Map([...reasons, ...rejections]));
+    if (unresolved !== null) throw unresolved;
+    throw this.#closed ? closedError() : unavailable(this.addresses, new Map([...reasons, ...rejections]));
   }
 
   /** Makes one attempt at the current member. Returns null if it fails or does not know the method. */
@@ -150,12 +158,14 @@ export class PlacementMembers extends MemberRotation {
     method: RpcMethod<Request, Reply>,
     request: Request,
     timeoutMs: number,
+    requestId?: string,
   ): Promise<{ reply: Reply | null; reason: string; written: boolean; isRejection?: boolean }> {
     const channel = this.#channel(address);
     const unreachable = await channel.connected(Math.min(timeoutMs, memberConnectMs));
     if (unreachable !== null) return { reply: null, reason: unreachable, written: false };
     try {
-      const reply = await channel.unary(method, request, { timeoutMs, headers: this.#headers });
+      const headers = requestId === undefined ? this.#headers : { ...this.#headers, [requestIdKey]: requestId };
+      const reply = await channel.unary(method, request, { timeoutMs, headers });
       return { reply, reason: '', written: true };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
@@ -194,6 +204,20 @@ export class PlacementMembers extends MemberRotation {
     for (const channel of this.#channels.values()) channel.close();
     this.#channels.clear();
   }
+}
+
+/**
+ * A change may use all of its time, because another member would wait for the same leader and disks. The
+ * connection's pings detect a member that has failed.
+ */
+function attemptTimeoutMs({ attemptMs, repeatable, requestId }: CallLimits): number {
+  return attemptMs ?? (repeatable && requestId === undefined ? placementCallTimeoutMs : Infinity);
+}
+
+/** The rejection of an expired request id says nothing about an earlier attempt. */
+function toFinalError(error: ErrorReply, unresolved: SkerryError | null): SkerryError {
+  const hasExpired = error.detail?.$case === 'failedPrecondition' && error.detail.value.reason === requestExpiredReason;
+  return hasExpired && unresolved !== null ? unresolved : toSkerryError(error);
 }
 
 function describeRpcError(error: RpcError, path: string): string {

@@ -534,6 +534,37 @@ export interface ListOperatorsResponse {
   operators: Operator[];
 }
 
+/** NewRequestIdRequest asks for a request id. */
+export interface NewRequestIdRequest {
+  clusterId: number;
+}
+
+/**
+ * NewRequestIdResponse contains the id. A change fails with InvalidArgument REQUEST_ID_REUSED if its user has
+ * sent the id with another request, and with FailedPrecondition REQUEST_ID_EXPIRED if the id is too old.
+ */
+export interface NewRequestIdResponse {
+  error: Error | undefined;
+  requestId: string;
+}
+
+/** WaitOperatorRequest names an operator that is running or in the history. */
+export interface WaitOperatorRequest {
+  clusterId: number;
+  operatorId: number;
+  /** After this time, the call returns the operator as it is. By default, it waits until its deadline. */
+  timeoutMs?: number | undefined;
+}
+
+/**
+ * WaitOperatorResponse contains the operator, whose state says whether it has ended and succeeded. After
+ * PlacementUnavailable, repeat the call at any member.
+ */
+export interface WaitOperatorResponse {
+  error: Error | undefined;
+  operator: Operator | undefined;
+}
+
 /**
  * CancelOperatorRequest names an operator. If a merge has started, the operator runs until the stores have
  * rolled it back. With `wait`, the call returns after that, and fails if the merge was not rolled back.
@@ -4941,6 +4972,275 @@ export const ListOperatorsResponse: MessageFns<ListOperatorsResponse> = {
     const message = createBaseListOperatorsResponse();
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.operators = object.operators?.map((e) => Operator.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseNewRequestIdRequest(): NewRequestIdRequest {
+  return { clusterId: 0 };
+}
+
+export const NewRequestIdRequest: MessageFns<NewRequestIdRequest> = {
+  encode(message: NewRequestIdRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewRequestIdRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewRequestIdRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewRequestIdRequest>): NewRequestIdRequest {
+    return NewRequestIdRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewRequestIdRequest>): NewRequestIdRequest {
+    const message = createBaseNewRequestIdRequest();
+    message.clusterId = object.clusterId ?? 0;
+    return message;
+  },
+};
+
+function createBaseNewRequestIdResponse(): NewRequestIdResponse {
+  return { error: undefined, requestId: '' };
+}
+
+export const NewRequestIdResponse: MessageFns<NewRequestIdResponse> = {
+  encode(message: NewRequestIdResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.requestId !== '') {
+      writer.uint32(18).string(message.requestId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewRequestIdResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewRequestIdResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.requestId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewRequestIdResponse>): NewRequestIdResponse {
+    return NewRequestIdResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewRequestIdResponse>): NewRequestIdResponse {
+    const message = createBaseNewRequestIdResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.requestId = object.requestId ?? '';
+    return message;
+  },
+};
+
+function createBaseWaitOperatorRequest(): WaitOperatorRequest {
+  return { clusterId: 0, operatorId: 0, timeoutMs: undefined };
+}
+
+export const WaitOperatorRequest: MessageFns<WaitOperatorRequest> = {
+  encode(message: WaitOperatorRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.operatorId !== 0) {
+      writer.uint32(16).uint64(message.operatorId);
+    }
+    if (message.timeoutMs !== undefined) {
+      writer.uint32(24).uint32(message.timeoutMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WaitOperatorRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWaitOperatorRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.operatorId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WaitOperatorRequest>): WaitOperatorRequest {
+    return WaitOperatorRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WaitOperatorRequest>): WaitOperatorRequest {
+    const message = createBaseWaitOperatorRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.operatorId = object.operatorId ?? 0;
+    message.timeoutMs = object.timeoutMs ?? undefined;
+    return message;
+  },
+};
+
+function createBaseWaitOperatorResponse(): WaitOperatorResponse {
+  return { error: undefined, operator: undefined };
+}
+
+export const WaitOperatorResponse: MessageFns<WaitOperatorResponse> = {
+  encode(message: WaitOperatorResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.operator !== undefined) {
+      Operator.encode(message.operator, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WaitOperatorResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWaitOperatorResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.operator = Operator.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WaitOperatorResponse>): WaitOperatorResponse {
+    return WaitOperatorResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WaitOperatorResponse>): WaitOperatorResponse {
+    const message = createBaseWaitOperatorResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.operator =
+      object.operator !== undefined && object.operator !== null ? Operator.fromPartial(object.operator) : undefined;
     return message;
   },
 };
@@ -11127,9 +11427,25 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
   },
 };
 
-/** Admin is the administration API. Every placement member serves it. */
+/**
+ * Admin is the administration API. Every placement member serves it.
+ *
+ * Every call that changes something accepts an id from NewRequestId in the header `skerry-request-id`. It is
+ * then applied at most once, and a retry with the same id returns the first result.
+ */
 export type AdminService = typeof AdminService;
 export const AdminService = {
+  /** NewRequestId issues the id for one change and its retries. It needs cluster version 12. */
+  newRequestId: {
+    path: '/skerry.v1.Admin/NewRequestId' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: NewRequestIdRequest): Buffer => Buffer.from(NewRequestIdRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): NewRequestIdRequest => NewRequestIdRequest.decode(value),
+    responseSerialize: (value: NewRequestIdResponse): Buffer =>
+      Buffer.from(NewRequestIdResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): NewRequestIdResponse => NewRequestIdResponse.decode(value),
+  },
   /** CreateKeyspace creates a keyspace and all of its shards. */
   createKeyspace: {
     path: '/skerry.v1.Admin/CreateKeyspace' as const,
@@ -11360,6 +11676,17 @@ export const AdminService = {
     responseSerialize: (value: ListOperatorsResponse): Buffer =>
       Buffer.from(ListOperatorsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListOperatorsResponse => ListOperatorsResponse.decode(value),
+  },
+  /** WaitOperator waits until an operator has ended, even one that an earlier placement leader started. */
+  waitOperator: {
+    path: '/skerry.v1.Admin/WaitOperator' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: WaitOperatorRequest): Buffer => Buffer.from(WaitOperatorRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WaitOperatorRequest => WaitOperatorRequest.decode(value),
+    responseSerialize: (value: WaitOperatorResponse): Buffer =>
+      Buffer.from(WaitOperatorResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WaitOperatorResponse => WaitOperatorResponse.decode(value),
   },
   /** CancelOperator stops an operator at its current step. A merge that has started is rolled back. */
   cancelOperator: {
@@ -11602,6 +11929,8 @@ export const AdminService = {
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
+  /** NewRequestId issues the id for one change and its retries. It needs cluster version 12. */
+  newRequestId: handleUnaryCall<NewRequestIdRequest, NewRequestIdResponse>;
   /** CreateKeyspace creates a keyspace and all of its shards. */
   createKeyspace: handleUnaryCall<CreateKeyspaceRequest, CreateKeyspaceResponse>;
   /** DropKeyspace deletes a keyspace with all of its keys. */
@@ -11651,6 +11980,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   listSchedules: handleUnaryCall<ListSchedulesRequest, ListSchedulesResponse>;
   /** ListOperators lists running operators and the last finished ones. */
   listOperators: handleUnaryCall<ListOperatorsRequest, ListOperatorsResponse>;
+  /** WaitOperator waits until an operator has ended, even one that an earlier placement leader started. */
+  waitOperator: handleUnaryCall<WaitOperatorRequest, WaitOperatorResponse>;
   /** CancelOperator stops an operator at its current step. A merge that has started is rolled back. */
   cancelOperator: handleUnaryCall<CancelOperatorRequest, CancelOperatorResponse>;
   /** VerifyShard compares the checksums of a shard's replicas at one log index and returns the result. */

@@ -52,5 +52,11 @@ export function operatorCommand(): Command {
       const operator = await admin.cancelOperator(operatorId, flags.wait);
       await printRows([operatorView(operator)], operatorColumns);
     });
-  return noun('operator', 'list and cancel operators', [list, history, cancel]);
+  const wait = adminCommand('wait')
+    .description('wait until an operator has ended, and fail unless it has succeeded')
+    .argument('<operator>', 'operator id', wholeNumber(1))
+    .run(async (admin, operatorId: number) => {
+      await printRows([operatorView(await admin.waitOperator(operatorId))], operatorColumns);
+    });
+  return noun('operator', 'list, wait for and cancel operators', [list, history, wait, cancel]);
 }

@@ -1,0 +1,125 @@
+import { must } from '../../base/assert.js';
+import { placementCallTimeoutMs } from '../../base/limits.js';
+import { sleep } from '../../base/runtime.js';
+import { AdminService, type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
+import { adminRequestVersion } from '../../model/cluster_version.js';
+import { requestExpiredReason } from '../../model/wire_errors.js';
+import type { RpcMethod } from '../../net/rpc/channel.js';
+import { hasErrorCode, SkerryError } from '../errors.js';
+import type { PlacementConnection } from './connections/cluster_options.js';
+import type { CallLimits, TypedReply } from './connections/placement_members.js';
+
+/** How long one WaitOperator call waits. The client leaves a member that does not respond soon afterwards. */
+const longPollMs = 5_000;
+/** The interval of polling in a cluster that may not have WaitOperator. */
+const operatorPollMs = 200;
+
+/** Sends administrative changes with request ids, and waits for their operators through failovers. */
+export class AdminChanges {
+  readonly #connection: PlacementConnection;
+
+  constructor(connection: PlacementConnection) {
+    this.#connection = connection;
+  }
+
+  /** Makes a change at most once. `limits.repeatable` applies only to a cluster without request ids. */
+  async send<Request extends object, Reply extends TypedReply>(
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    limits: CallLimits,
+  ): Promise<Reply> {
+    const { members, clusterId } = this.#connection.placement;
+    const { deadlineMs } = limits;
+    if (!(await this.#hasRequestIds(deadlineMs))) return members.call(method, request, limits);
+    const repeated = { deadlineMs, repeatable: true };
+    for (;;) {
+      const { requestId } = await members.call(AdminService.newRequestId, { clusterId }, repeated);
+      try {
+        return await members.call(method, request, { ...repeated, requestId });
+      } catch (error) {
+        // In a burst of changes, an id can expire before its first use. After that, the code is UNDETERMINED.
+        if (!hasReason(error, requestExpiredReason)) throw error;
+      }
+    }
+  }
+
+  /** Starts or cancels an operator. With `request.wait`, resolves when it has reached the state `wanted`. */
+  async runOperator<Request extends { wait: boolean }>(
+    method: RpcMethod<Request, TypedReply & { operator?: Operator | undefined }>,
+    request: Request,
+    limits: CallLimits,
+    wanted: OperatorState,
+  ): Promise<Operator> {
+    // An earlier release makes the end of an operator durable only for a call that waits itself.
+    const wait = request.wait && !(await this.#hasRequestIds(limits.deadlineMs));
+    let operatorId: number;
+    let warnings: Operator['warnings'];
+    try {
+      const operator = must((await this.send(method, { ...request, wait }, limits)).operator, 'an operator');
+      if (!request.wait || (wait && hasEnded(operator))) return operator;
+      ({ operatorId, warnings } = operator);
+    } catch (error) {
+      const named = hasReason(error, 'OPERATOR_HANDED_OVER') ? /operator (\d+)/.exec(error.message) : null;
+      if (named === null) throw error;
+      operatorId = Number(named[1]);
+    }
+    const ended = await this.waitOperator(operatorId, limits.deadlineMs, wanted).catch((error: unknown) => {
+      if (!hasErrorCode(error, 'OPERATOR_NOT_FOUND')) throw error;
+      const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry cluster events`;
+      throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_FORGOTTEN' } });
+    });
+    // Only the response that starts an operator has its warnings.
+    return { ...ended, warnings };
+  }
+
+  async waitOperator(operatorId: number, deadlineMs: number, wanted: OperatorState): Promise<Operator> {
+    let status = 'continues';
+    while (this.#connection.runtime.nowMs() < deadlineMs) {
+      try {
+        const operator = await this.#poll(operatorId, deadlineMs);
+        if (operator.state === wanted) return operator;
+        if (hasEnded(operator)) throw toOperatorFailure(operator);
+      } catch (error) {
+        if (!hasErrorCode(error, 'PLACEMENT_UNAVAILABLE')) throw error;
+        status = 'may still be running';
+      }
+    }
+    const message = `the wait has ended, but operator ${operatorId} ${status}: run skerry operator wait ${operatorId}`;
+    throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_UNFINISHED' } });
+  }
+
+  /** Returns the operator when it has ended, or after a while. */
+  async #poll(operatorId: number, deadlineMs: number): Promise<Operator> {
+    const { runtime, placement } = this.#connection;
+    const { members, clusterId } = placement;
+    const limits = { deadlineMs, repeatable: true, attemptMs: longPollMs + placementCallTimeoutMs };
+    if (await this.#hasRequestIds(deadlineMs)) {
+      const request = { clusterId, operatorId, timeoutMs: longPollMs };
+      return must((await members.call(AdminService.waitOperator, request, limits)).operator, 'an operator');
+    }
+    const all = await members.call(AdminService.listOperators, { clusterId, history: true, shardId: 0 }, limits);
+    const operator = all.operators.find((one) => one.operatorId === operatorId);
+    if (operator === undefined)
+      throw new SkerryError('OPERATOR_NOT_FOUND', `no operator ${operatorId}: see skerry operator list --history`);
+    if (!hasEnded(operator)) await sleep(runtime, operatorPollMs);
+    return operator;
+  }
+
+  /** Returns whether the cluster has request ids. Its version can rise while the client is connected. */
+  async #hasRequestIds(deadlineMs: number): Promise<boolean> {
+    return (await this.#connection.placement.activeVersion(adminRequestVersion, deadlineMs)) >= adminRequestVersion;
+  }
+}
+
+function hasReason(error: unknown, reason: string): error is SkerryError {
+  return error instanceof SkerryError && error.code === 'FAILED_PRECONDITION' && error.details['reason'] === reason;
+}
+
+function hasEnded({ state }: Operator): boolean {
+  return state !== OperatorState.CREATED && state !== OperatorState.RUNNING;
+}
+
+function toOperatorFailure({ state, reason }: Operator): SkerryError {
+  const name = Object.entries(OperatorState).find(([, value]) => value === state)?.[0] ?? 'UNRECOGNIZED';
+  return new SkerryError('FAILED_PRECONDITION', reason, { details: { reason: `OPERATOR_${name}` } });
+}
