@@ -4,15 +4,18 @@ import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { rollbackTimeoutMs, commandResendMs } from '../limits.js';
 import type { Steps } from '../paced_work.js';
+import type { ShardRecord } from '../state/state_records.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
 import { isFinished, newOperator, lockedShards, rejectedPrefix, transition } from './operator.js';
 import type { OperatorTable } from './operator_table.js';
 import {
   assignStepIds,
+  describeAbsentStores,
   describeStep,
   evaluateStep,
   evaluateRollback,
+  findUnreportedShard,
   highestId,
   isFinalError,
   namesOldReplica,
@@ -44,6 +47,10 @@ export interface ControllerOptions {
 export class OperatorController {
   readonly #options: ControllerOptions;
   readonly #byCommand = new Map<number, Operator>();
+  /** The requested splits that wait for the first report of their new shard, by the id of that shard. */
+  readonly #byNewShard = new Map<number, Operator>();
+  /** The last temporary error of each operator's current step, which explains a timeout. */
+  readonly #lastErrors = new WeakMap<Operator, string>();
   #lastCommandId = 0;
 
   constructor(options: ControllerOptions) {
@@ -91,7 +98,7 @@ export class OperatorController {
 
   /** Evaluates the shard's operator after a possible change of the shard. */
   shardChanged(shardId: number): void {
-    const operator = this.#options.table.onShard(shardId);
+    const operator = this.#options.table.onShard(shardId) ?? this.#byNewShard.get(shardId);
     if (operator !== undefined) this.#drive(operator);
   }
 
@@ -113,6 +120,7 @@ export class OperatorController {
     if (operator === undefined || operator.commandId !== commandId || isFinished(operator)) return;
     // A merge rollback ignores errors and continues until the descriptor shows the result.
     if (error === undefined || operator.rollback !== null) return;
+    this.#lastErrors.set(operator, error.message);
     if (isFinalError(operator.plan.steps[operator.currentStep], error))
       this.#finish(operator, 'canceled', `${rejectedPrefix} ${operator.sentToStoreId}: ${error.message}`);
   }
@@ -193,6 +201,8 @@ export class OperatorController {
       const at = evaluateStep(step, shard, view);
       switch (at.state) {
         case 'done':
+          if (this.#awaitsNewShard(operator, step, shard)) return;
+          this.#lastErrors.delete(operator);
           operator.currentStep++;
           operator.stepStartedAtMs = view.nowMs;
           operator.stepShardBytes = null;
@@ -211,7 +221,7 @@ export class OperatorController {
             return;
           }
           this.#send(operator, at.command);
-          this.#checkTime(operator, step, 'the shard does not respond');
+          this.#checkTime(operator, step, this.#explainDelay(operator, shard));
           return;
       }
     }
@@ -224,6 +234,21 @@ export class OperatorController {
   #hasMerged({ targetShardId }: StepOf<'mergeShards'>): boolean {
     const { state } = this.#options.view;
     return (state.shards.get(targetShardId) ?? state.shards.findMergeTarget(targetShardId)) !== undefined;
+  }
+
+  /** An administrator's next call may need the new shard of a split, which reports separately. */
+  #awaitsNewShard(operator: Operator, step: Step, shard: ShardRecord): boolean {
+    const newShardId = operator.plan.source === 'admin' ? findUnreportedShard(step, shard, this.#options.view) : null;
+    if (newShardId === null) return false;
+    this.#byNewShard.set(newShardId, operator);
+    this.#checkTime(operator, step, `the shard was split, but the new shard ${newShardId} has not reported`);
+    return true;
+  }
+
+  #explainDelay(operator: Operator, shard: ShardRecord): string {
+    const cause = this.#lastErrors.get(operator) ?? 'the shard does not respond';
+    const absent = describeAbsentStores(shard, this.#options.view);
+    return absent === null ? cause : `${cause} (${absent})`;
   }
 
   #checkTime(operator: Operator, step: Step, reason: string): void {
@@ -263,6 +288,7 @@ export class OperatorController {
     const { view, table } = this.#options;
     transition(operator, to, reason, view.nowMs);
     this.#byCommand.delete(operator.commandId);
+    for (const step of operator.plan.steps) if (step.kind === 'splitShard') this.#byNewShard.delete(step.newShardId);
     table.finish(operator, view.nowMs);
     this.#options.finished(operator);
   }

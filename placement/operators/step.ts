@@ -234,6 +234,12 @@ function checkStoresPresent(storeIds: readonly number[], view: ClusterView): Ste
     : broken(`store ${storeId} is not connected`);
 }
 
+/** Names the disconnected stores that hold replicas of the shard, or returns null if there are none. */
+export function describeAbsentStores({ replicas }: ShardRecord, view: ClusterView): string | null {
+  const absent = replicas.filter(({ storeId }) => !view.isConnected(storeId));
+  return absent.length === 0 ? null : absent.map(({ storeId }) => `store ${storeId} is not connected`).join(', ');
+}
+
 function checkQuorum(shard: ShardRecord, view: ClusterView, change: VoterChange): StepState | null {
   const loss = findQuorumLoss(view, shard, change);
   return loss === null ? null : wait(loss.reason);
@@ -323,6 +329,12 @@ function splitShard(step: StepOf<'splitShard'>, shard: ShardRecord): StepState {
     $case: 'splitShard',
     value: { shardId, epoch, splitKey: step.splitKey, into, ...(step.byLoad && { byLoad: true }) },
   });
+}
+
+/** Returns the id of the shard that a completed split has created, if placement does not know its keys yet. */
+export function findUnreportedShard(step: Step, shard: ShardRecord, view: ClusterView): number | null {
+  if (step.kind !== 'splitShard' || shard.epoch.version <= step.version || shard.endKey.length === 0) return null;
+  return view.state.shards.at(shard.keyspaceId, shard.endKey) === undefined ? step.newShardId : null;
 }
 
 /** A rollback is complete when the shard serves requests again and no delayed command can start the merge. */

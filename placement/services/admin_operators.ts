@@ -6,13 +6,13 @@ import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js'
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { holders } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
-import { operatorWaitMs, replicaCountMax } from '../limits.js';
+import { leaderWaitMs, operatorWaitMs, replicaCountMax } from '../limits.js';
 import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
 import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
-import { describeStep, mergeBlocker, type Step, stepEffect } from '../operators/step.js';
+import { describeAbsentStores, describeStep, mergeBlocker, type Step, stepEffect } from '../operators/step.js';
 import { toHexSpan } from '../state/hex_spans.js';
 import type { DesiredReplicas, OverrideChange, ReplicaRequest, ShardRecord } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
@@ -21,6 +21,7 @@ import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { ChangeContext } from './changes.js';
+import { waitForShardLeader } from './first_reports.js';
 import type { OperatorResponse } from './operator_waits.js';
 import type { LeaderContext } from './unary.js';
 import { dependsOnOneZone, findSpreadLabel } from '../view/failure_domains.js';
@@ -52,6 +53,7 @@ export async function startOperator(
 ): Promise<OperatorResponse> {
   const { member } = ctx;
   member.state.shards.find(shardId);
+  await waitForShardLeader(ctx, shardId);
   if (voters !== undefined) await waitForFollowers(ctx, shardId, voters);
   await waitUntilFree(ctx, shardId);
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
@@ -101,6 +103,8 @@ export async function planReplicaChange(
 ): Promise<{ steps: string[]; warnings: string[] }> {
   const { view } = ctx.work;
   const added = addStoreId === 0 || learner ? [] : [addStoreId];
+  await waitForShardLeader(ctx, shardId);
+  await waitForHeartbeat(ctx, addStoreId, leaderWaitMs);
   await waitForFollowers(ctx, shardId, { promote: added, remove: [removeStoreId] });
   const shard = view.state.shards.find(shardId);
   if (addStoreId === 0 && removeStoreId === 0)
@@ -189,13 +193,13 @@ export async function cancelOperator(
  * Waits for a report from the store. A new store registers shortly before its first report, and a busy store
  * reports late. Returns immediately if the store cannot accept replicas for another reason.
  */
-export async function waitForHeartbeat(ctx: LeaderContext, storeId: number): Promise<void> {
+export async function waitForHeartbeat(ctx: LeaderContext, storeId: number, timeoutMs = operatorWaitMs): Promise<void> {
   const { view } = ctx.work;
   const hasReported = (): boolean => {
     const store = view.state.stores.get(storeId);
     return store === undefined || view.storeState(store) !== StoreState.UP || view.isPresent(storeId);
   };
-  await ctx.until(hasReported, operatorWaitMs);
+  await ctx.until(hasReported, timeoutMs);
 }
 
 async function waitUntilFree({ work, until }: LeaderContext, shardId: number): Promise<void> {
@@ -366,6 +370,12 @@ export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFo
       const problem = `a boundary of a range or an override separates shards ${shard.shardId} and ${targetShardId}`;
       rejectPrecondition('NOT_MERGEABLE', `${problem}: change the policy, or remove the override`);
     }
+    const absent = describeAbsentStores(shard, ctx.work.view);
+    if (absent !== null && ctx.work.view.isWarmedUp())
+      rejectPrecondition(
+        'STORE_NOT_UP',
+        `a merge needs every replica, but ${absent}: start or replace the store first`,
+      );
     const step: Step = { kind: 'mergeShards', targetShardId, version: shard.epoch.version };
     return { kind: 'merge-shards', steps: [step] };
   };

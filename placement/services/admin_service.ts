@@ -62,6 +62,7 @@ import {
   requireRequestIds,
   serveChange,
 } from './changes.js';
+import { waitForLeaderCount, waitForStoreReports } from './first_reports.js';
 import { awaitOutcome, waitOperator } from './operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
@@ -115,9 +116,15 @@ export function adminService(member: PlacementMember): AdminServer {
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, work.view)),
     })),
     drainStore: serveChange(member, methods.drainStore, { apply: drainStore }),
-    planDrain: atLeader(member, methods.planDrain, ({ storeId }, ctx) => planDrain(ctx, storeId)),
+    planDrain: atLeader(member, methods.planDrain, async ({ storeId }, ctx) => {
+      await waitForStoreReports(ctx);
+      return planDrain(ctx, storeId);
+    }),
     removeStore: serveChange(member, methods.removeStore, { apply: ({ storeId }, ctx) => removeStore(ctx, storeId) }),
-    getDrain: atLeader(member, methods.getDrain, ({ storeId }, ctx) => drainStatus(ctx, storeId)),
+    getDrain: atLeader(member, methods.getDrain, async ({ storeId }, ctx) => {
+      await waitForLeaderCount(ctx, storeId);
+      return drainStatus(ctx, storeId);
+    }),
     listSchedules: atLeader(member, methods.listSchedules, () => {
       const { runtime, settings } = member.options;
       return { schedules: settings.schedules?.(runtime.wallMs()) ?? [] };

@@ -1,0 +1,192 @@
+import t from 'tap';
+import { hashToken, authorizationKey, formatAuthorization, newToken } from '../../../src/access/token.js';
+import { must } from '../../../src/base/assert.js';
+import { AdminClient } from '../../../src/client/index.js';
+import { Grant, Permission, Token } from '../../../src/gen/skerry/v1/access.js';
+import { AdminService, OperatorState, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
+import { type Dial, RpcError, type RpcMethod } from '../../../src/net/rpc/channel.js';
+import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
+import { requestRecordBytesMax, requestRecordsMax, shardsPerCommandMax } from '../../../placement/limits.js';
+import { ClusterState } from '../../../placement/state/cluster_state.js';
+import { changedRows, restoreRow } from '../../../placement/state/rows.js';
+import { assertRejects } from '../../support/assertions.js';
+import { reasonOf, ScriptedCluster, withoutBalance } from '../support/scripted_cluster.js';
+
+const expired = 'failedPrecondition REQUEST_ID_EXPIRED';
+
+/** Calls placement as a plain gRPC client does. */
+async function setUp() {
+  const cluster = await ScriptedCluster.start(3, withoutBalance);
+  await cluster.createKeyspace('orders', { shards: 1, replicaCount: 1 });
+  const { group } = cluster;
+  const send = <Q, A>(
+    method: RpcMethod<Q, A> & { requestDeserialize: (bytes: Buffer) => Q },
+    part: Partial<Q>,
+    id: string,
+    token?: string,
+  ): Promise<A> => {
+    const headers = {
+      [requestIdKey]: id,
+      ...(token !== undefined && { [authorizationKey]: formatAuthorization(token) }),
+    };
+    const request = { ...method.requestDeserialize(Buffer.alloc(0)), ...part };
+    return group.clock.resolve(cluster.channel().unary(method, request, { timeoutMs: 30_000, headers }));
+  };
+  const newId = async () => (await cluster.call(AdminService.newRequestId, {})).requestId;
+  return { cluster, group, clock: group.clock, send, newId, state: group.memberOf(group.leader).state };
+}
+
+function record(state: ClusterState, afterSequence = state.requests.lastSequence, response = ''): string {
+  const claim = { key: `id ${afterSequence}`, generation: 0, afterSequence, path: '', fingerprint: '', response };
+  const outcome = state.apply({ kind: 'allocateIds', count: 1, claim });
+  return outcome.ok ? 'applied' : reasonOf(outcome.error);
+}
+
+function evictAll(state: ClusterState): void {
+  for (let i = 0; i <= requestRecordsMax; i++) record(state);
+}
+
+t.test('no command is applied twice, whether its record is kept, evicted or reloaded', (t) => {
+  const state = new ClusterState();
+  evictAll(state);
+  const loaded = new ClusterState();
+  for (const { key, value } of changedRows(state, state.takeChanges()))
+    if (value !== null) restoreRow(loaded, key, value);
+  for (const one of [state, loaded]) {
+    const { nextId } = one.metaRecord;
+    const outcomes = Array.from({ length: requestRecordsMax + 1 }, (_, at) => record(one, at));
+    t.strictSame([outcomes.lastIndexOf(expired), outcomes.includes('applied')], [0, false]);
+    t.equal(one.metaRecord.nextId, nextId);
+    const last = one.requests.lastSequence;
+    for (let i = 0; i < 2; i++) t.equal(record(one, last + i, 'x'.repeat(requestRecordBytesMax)), 'applied');
+    t.equal(record(one, last), expired, 'large responses are evicted earlier');
+  }
+  t.end();
+});
+
+t.test('an id belongs to one request', async (t) => {
+  const { send, newId } = await setUp();
+  const id = await newId();
+  const set = async (values: Record<string, string>, used = id) =>
+    reasonOf((await send(AdminService.setSettings, { values }, used)).error);
+  t.equal(await set({ 'pause.splits': 'true', 'pause.balancing': 'true' }), 'none');
+  t.equal(await set({ 'pause.balancing': 'true', 'pause.splits': 'true' }), 'none', 'a map has no order');
+  t.equal(await set({ 'pause.splits': 'false' }), 'invalidArgument REQUEST_ID_REUSED');
+  t.equal(
+    reasonOf((await send(AdminService.dropKeyspace, { name: 'orders' }, id)).error),
+    'invalidArgument REQUEST_ID_REUSED',
+  );
+  t.equal(await set({}, 'my-id'), 'invalidArgument REQUEST_ID_INVALID');
+  t.equal(await set({}, id.replace(/^0/, '1')), expired, 'an id of another generation');
+});
+
+t.test('a rejection is a result too, and a retry passes the revision check of its first attempt', async (t) => {
+  const { cluster, send, newId } = await setUp();
+  const [dropId, setId] = [await newId(), await newId()];
+  const drop = async () => reasonOf((await send(AdminService.dropKeyspace, { name: 'later' }, dropId)).error);
+  t.equal(await drop(), 'keyspaceNotFound');
+  await cluster.createKeyspace('later');
+  t.equal(await drop(), 'keyspaceNotFound');
+  const { revision } = await cluster.call(AdminService.getKeyspacePolicy, { keyspace: 'orders' });
+  const request = { keyspace: 'orders', policy: PlacementPolicy.create({ voters: 2 }), expectedRevision: revision };
+  const first = await send(AdminService.setKeyspacePolicy, request, setId);
+  t.equal(first.error, undefined);
+  t.strictSame(await send(AdminService.setKeyspacePolicy, request, setId), first);
+  t.equal(
+    reasonOf((await send(AdminService.setKeyspacePolicy, request, await newId())).error),
+    'failedPrecondition POLICY_CHANGED',
+  );
+});
+
+t.test('an id is scoped to its user, who gets the result of a drop that removed the grant', async (t) => {
+  const { group, clock, send, newId, state } = await setUp();
+  const id = await newId();
+  const tokens = { root: newToken(), owner: newToken(), other: newToken() };
+  const admin = await group.admin();
+  const grant = Grant.create({
+    permission: Permission.ADMIN,
+    keyspaceId: state.keyspaces.findNamed('orders').keyspaceId,
+  });
+  await clock.resolve(admin.changeAccess({ $case: 'putRole', value: { name: 'orders', grants: [grant] } }));
+  for (const [user, token] of Object.entries(tokens)) {
+    await clock.resolve(admin.setUser(user, [user === 'root' ? 'admin' : 'orders']));
+    await clock.resolve(
+      admin.changeAccess({ $case: 'putToken', value: Token.create({ user, hash: hashToken(token) }) }),
+    );
+  }
+  const root = await clock.resolve(AdminClient.connect({ ...group.clientOptions(), token: tokens.root }));
+  await clock.resolve(root.changeAccess({ $case: 'require', value: true }));
+  const drop = async (token: string, name = 'orders') =>
+    reasonOf((await send(AdminService.dropKeyspace, { name }, id, token)).error);
+  t.equal(await drop(tokens.owner), 'none');
+  t.equal(await drop(tokens.owner), 'none');
+  t.equal(await drop(tokens.owner, 'another'), 'invalidArgument REQUEST_ID_REUSED');
+  t.match(await drop(tokens.other), /^permissionDenied/);
+  t.equal(await drop(tokens.root), 'keyspaceNotFound');
+});
+
+t.test('the client replaces an id that expires before its first use, but not afterwards', async (t) => {
+  const { group, clock, state } = await setUp();
+  const options = group.clientOptions();
+  let evictAfter: string = AdminService.newRequestId.path;
+  const dial: Dial = (address) => {
+    const channel = options.dial(address);
+    const unary = channel.unary.bind(channel);
+    channel.unary = async (method, request, limits) => {
+      const reply = await unary(method, request, limits);
+      if (method.path !== evictAfter) return reply;
+      evictAfter = '';
+      evictAll(state);
+      if (method.path === AdminService.newRequestId.path) return reply;
+      throw new RpcError('failed', 'the connection was lost');
+    };
+    return channel;
+  };
+  const admin = await clock.resolve(AdminClient.connect({ ...options, dial }));
+  await clock.resolve(admin.drainStore(1));
+  t.equal(state.stores.find(1).state, 'draining');
+  evictAfter = AdminService.dropKeyspace.path;
+  await assertRejects(t, clock.resolve(admin.dropKeyspace('orders')), { code: 'UNDETERMINED' });
+});
+
+t.test('a creation and a drop of several commands survive a restart between them', async (t) => {
+  const { cluster, group, clock } = await setUp();
+  const machine = group.leader;
+  const admin = await clock.resolve(AdminClient.connect({ ...group.clientOptions(), timeoutMs: 30_000 }));
+  machine.slowSyncMs = 50;
+  const find = () => group.memberOf(machine).state.keyspaces.named('large');
+  const interrupt = async <T>(call: Promise<T>): Promise<T> => {
+    await clock.until(() => find()?.phase === 'planning', 'the first command is applied');
+    machine.kill();
+    machine.boot();
+    await group.untilLed();
+    for (const store of cluster.stores) store.connect(cluster.channel());
+    return clock.resolve(call);
+  };
+  const { keyspaceId } = await interrupt(
+    admin.createKeyspace('large', { shards: 4 * shardsPerCommandMax, replicas: 1 }),
+  );
+  t.equal(find()?.keyspaceId, keyspaceId);
+  t.equal((await interrupt(admin.dropKeyspace('large'))).keyspaceId, keyspaceId);
+  t.equal(find(), undefined);
+});
+
+t.test('below cluster version 12, ids are rejected, and the client works without them', async (t) => {
+  const { cluster, group, clock, send, newId, state } = await setUp();
+  const id = await newId();
+  for (const store of cluster.stores) store.supportedVersions = { min: 1, max: 11 };
+  await clock.advance(1_000);
+  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: 11, required: 11 } });
+  const tooLow = 'failedPrecondition VERSION_TOO_LOW';
+  t.equal(reasonOf((await cluster.call(AdminService.newRequestId, {})).error), tooLow);
+  t.equal(reasonOf((await send(AdminService.drainStore, { storeId: 1 }, id)).error), tooLow);
+  const admin = await group.admin();
+  const { shardId } = must([...state.shards.all()][0], 'a shard');
+  const { operatorId } = await clock.resolve(admin.releaseShard({ shardId, wait: false }));
+  t.equal((await clock.resolve(admin.waitOperator(operatorId))).state, OperatorState.SUCCESS);
+  const machine = group.leader;
+  machine.slowSyncMs = 4_000;
+  cluster.world.runtime.after(100, () => (machine.slowSyncMs = 0));
+  await t.resolves(clock.resolve(admin.drainStore(1)), 'a slow sync may take the whole timeout');
+  t.equal(state.requests.lastSequence, 0);
+});
