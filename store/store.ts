@@ -355,6 +355,7 @@ export class Store {
       quarantinedCount: this.replicas.quarantinedCount,
       diskStalled,
       splitsByLoad: true,
+      reportsSnapshots: true,
       accelerated: this.replicas.engine.stats.isAccelerated,
       membersVersion: this.addresses.membersVersion,
       reportIntervalMs: this.#parts.reportIntervalMs,

@@ -7,13 +7,12 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { LoadHistory } from '../view/load_history.js';
 import { RecentActivity } from '../view/recent_activity.js';
 import { SlowRequests } from '../view/slow_requests.js';
+import { CopyWatch, type CopyWatchOptions } from './copy_watch.js';
 import { DrainWatch } from './drain_watch.js';
 import type { LeaderTasks } from './leader_tasks.js';
 
-export interface ClusterMonitorOptions {
-  readonly wallMs: () => number;
+export interface ClusterMonitorOptions extends CopyWatchOptions {
   readonly tasks: LeaderTasks;
-  readonly view: ClusterView;
   /** Writes the load history to the log. */
   readonly save: (command: PlacementCommand) => void;
   /** Called when the totals of the shards have caught up after a change. */
@@ -21,7 +20,7 @@ export interface ClusterMonitorOptions {
 }
 
 /**
- * What the leader observes for people: activity, slow requests, the load history, the progress of drains and
+ * What the leader observes for people: activity, slow requests, the load history, the progress of copies and
  * the totals behind health and metrics. It has its own tasks, and no scheduling decision reads it.
  */
 export class ClusterMonitor {
@@ -30,6 +29,7 @@ export class ClusterMonitor {
   readonly slowRequests: SlowRequests;
   readonly history: LoadHistory;
   readonly drains: DrainWatch;
+  readonly copies: CopyWatch;
   readonly #options: ClusterMonitorOptions;
   #isRecounting = false;
 
@@ -41,6 +41,7 @@ export class ClusterMonitor {
     this.slowRequests = new SlowRequests(view, this.activity);
     this.history = new LoadHistory(view, this.activity);
     this.drains = new DrainWatch(view);
+    this.copies = new CopyWatch(options);
     tasks.every(monitorTickMs, () => this.#tick());
     tasks.everyInSteps(loadSampleMs, () => this.history.keys.sample(options.wallMs()));
     tasks.everyInSteps(loadSampleMs, () => this.#sample());
@@ -54,6 +55,7 @@ export class ClusterMonitor {
 
   stateChanged(changes: StateChanges): void {
     const { state } = this.view;
+    this.copies.stateChanged(changes);
     for (const storeId of changes.stores) {
       if (!state.wasRemoved(storeId)) continue;
       this.slowRequests.forgetStore(storeId);
@@ -77,6 +79,7 @@ export class ClusterMonitor {
   #tick(): void {
     this.drains.tick();
     this.refresh();
+    this.copies.tick();
   }
 
   *#sample(): Steps {

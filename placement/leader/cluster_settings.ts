@@ -24,7 +24,7 @@ export const settingsKey = clusterRecordPrefix + recordName;
 /** A value of 0 makes these scale with the cluster. An older leader would start no copy at all. */
 const scaledLimits = ['limits.repairs_per_store', 'limits.moves_in_cluster'];
 
-export const activities = ['balancing', 'splits', 'merges', 'evictions'] as const;
+export const activities = ['balancing', 'splits', 'merges', 'evictions', 'policyMoves'] as const;
 export type Activity = (typeof activities)[number];
 
 /** The end of a pause that lasts until it is reset. It is the latest time that a Date can hold. */
@@ -39,6 +39,7 @@ const schema = z.object({
     splits: pause('automatic splits'),
     merges: pause('automatic merges'),
     evictions: pause('the transfer of leaders away from slow stores'),
+    policyMoves: pause('the moves that policies need, but not repairs or drains'),
   }),
   storeDownMs: z
     .int()
@@ -72,7 +73,10 @@ export class ClusterSettings {
     this.#state = state;
     this.#wallMs = wallMs;
     this.#storeDisconnectMs = times.storeDisconnectMs;
-    const none = { pause: { balancing: 0, splits: 0, merges: 0, evictions: 0 }, snapshotBytesPerSecond: 0 };
+    const none = {
+      pause: { balancing: 0, splits: 0, merges: 0, evictions: 0, policyMoves: 0 },
+      snapshotBytesPerSecond: 0,
+    };
     this.#configured = { ...none, storeDownMs: times.storeDownMs, limits, shards: sizes };
     this.values = this.#configured;
     this.reload();

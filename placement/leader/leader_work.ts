@@ -139,8 +139,7 @@ export class LeaderWork {
     this.settings = new ClusterSettings(state, wallMs, settings);
     const save = (command: PlacementCommand): void => this.#background(command);
     const tasks = (this.#tasks = new LeaderTasks(runtime, options.paced, () => this.#readClock()));
-    const counted = options.notifyWaiters;
-    this.monitor = new ClusterMonitor({ wallMs, tasks, view: this.view, save, counted });
+    this.monitor = this.#createMonitor();
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
@@ -470,6 +469,18 @@ export class LeaderWork {
     }
   }
 
+  #createMonitor(): ClusterMonitor {
+    return new ClusterMonitor({
+      wallMs: () => this.#options.runtime.wallMs(),
+      tasks: this.#tasks,
+      view: this.view,
+      save: (command) => this.#background(command),
+      counted: this.#options.notifyWaiters,
+      running: () => this.planner.table.running(),
+      arePolicyMovesPaused: () => this.settings.isPaused('policyMoves'),
+    });
+  }
+
   #createReplicaJudge(): ReplicaJudge {
     return new ReplicaJudge({
       view: this.view,
@@ -524,6 +535,7 @@ export class LeaderWork {
     this.#options.logger.info({ operatorId, shardId, kind, state, reason }, 'operator finished');
     this.#journal.append(operator);
     this.eventWatch.operatorFinished(operator);
+    this.monitor.copies.operatorFinished(operator);
     this.#options.notifyWaiters();
   }
 

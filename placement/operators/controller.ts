@@ -5,6 +5,7 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { rollbackTimeoutMs, commandResendMs } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { ShardRecord } from '../state/state_records.js';
+import { recordCopies } from './copy_progress.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
 import { isFinished, newOperator, lockedShards, rejectedPrefix, transition } from './operator.js';
@@ -71,7 +72,7 @@ export class OperatorController {
     const operatorId = nextId();
     const fullPlan = { ...plan, steps: plan.steps.map((step) => assignStepIds(step, nextId)) };
     const operator: Operator = { ...newOperator(operatorId, fullPlan, view.nowMs), hold };
-    table.add(operator);
+    this.#add(operator);
     if (hold === null) this.#options.progressed?.(operator);
     this.#drive(operator);
     return { ok: true, operator };
@@ -85,8 +86,14 @@ export class OperatorController {
     const { table } = this.#options;
     if (lockedShards(operator.plan).some((shardId) => table.onShard(shardId) !== undefined)) return false;
     operator.hold = 'stores';
-    table.add(operator);
+    this.#add(operator);
     return true;
+  }
+
+  #add(operator: Operator): void {
+    const { table, view } = this.#options;
+    operator.keyspaceId = view.state.shards.get(operator.plan.shardId)?.keyspaceId ?? 0;
+    table.add(operator);
   }
 
   /** Starts an operator that was on hold, unless it has finished. */
@@ -204,6 +211,7 @@ export class OperatorController {
           if (this.#awaitsNewShard(operator, step, shard)) return;
           this.#lastErrors.delete(operator);
           operator.currentStep++;
+          recordCopies(operator, view);
           operator.stepStartedAtMs = view.nowMs;
           operator.stepShardBytes = null;
           operator.sentAtMs = -Infinity;

@@ -1,5 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { type Step, stepEffect } from './step.js';
+import type { CopyProgress } from '../../src/gen/skerry/v1/admin.js';
 
 /** The origin of an operator. Administrators have priority over repairs, and repairs over balancing. */
 export type OperatorSource = 'admin' | 'checker' | 'scheduler';
@@ -67,6 +68,10 @@ export interface Operator {
   /** The plan, with the ids that were assigned to its steps at admission. */
   readonly plan: OperatorPlan;
   readonly createdAtMs: number;
+  /** The keyspace of the shard, which a merge removes, or 0 if the operator ended under an earlier leader. */
+  keyspaceId: number;
+  /** What the completed steps have copied, by their index. It is not recorded in the journal. */
+  readonly copies: Map<number, CopyProgress>;
   /**
    * What must happen before the first command: the operator is recorded, or stores report to a new leader.
    */
@@ -100,6 +105,8 @@ export function newOperator(operatorId: number, plan: OperatorPlan, nowMs: numbe
     operatorId,
     plan,
     createdAtMs: nowMs,
+    keyspaceId: 0,
+    copies: new Map(),
     hold: null,
     state: 'created',
     currentStep: 0,

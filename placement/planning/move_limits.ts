@@ -1,6 +1,7 @@
 import type { BlockingReason } from './blocking_reason.js';
 import type { MoveLimits } from './planning_settings.js';
 import { computePlanEffect, isMerge, type OperatorPlan, type PlanEffect } from '../operators/operator.js';
+import { isPolicyMove } from '../operators/policy_moves.js';
 import { boundarySplitsMax, clusterMovesDefault, repairsPerSenderMax, repairsPerStoreDefault } from '../limits.js';
 import type { PlanningContext } from './planning_context.js';
 import type { StoreLoads } from '../view/store_loads.js';
@@ -54,8 +55,9 @@ function replacesDeadReplica(plan: OperatorPlan, loads: StoreLoads, limits: Move
  */
 export function checkLimitReached(
   plan: OperatorPlan,
-  { view, loads, limits, operators }: Pick<PlanningContext, 'view' | 'loads' | 'limits' | 'operators'>,
+  { view, loads, limits, operators, isPaused }: PlanningContext,
 ): BlockingReason | null {
+  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return { kind: 'paused' };
   if (plan.source !== 'admin' && isMerge(plan)) {
     let merging = 0;
     for (const operator of operators.running())

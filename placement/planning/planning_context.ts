@@ -16,7 +16,7 @@ export class PlanningContext {
   readonly operators: OperatorTable;
   readonly limits: MoveLimits;
   readonly sizes: ShardSizes;
-  readonly isPaused: (activity: 'splits' | 'merges') => boolean;
+  readonly isPaused: (activity: 'splits' | 'merges' | 'policyMoves') => boolean;
   /** The store loads, including changes in flight. Code that plans a change must add it here. */
   readonly loads: Map<number, StoreLoad>;
   /** The positions at which the previous round stopped. */

@@ -48,8 +48,8 @@ export const shardSizesDefault: ShardSizes = shardSizes.parse({});
 export interface PlanningSettings {
   readonly limits: MoveLimits;
   readonly sizes: ShardSizes;
-  /** Whether an administrator has paused automatic splits or merges. */
-  readonly isPaused?: (activity: 'splits' | 'merges') => boolean;
+  /** Whether an administrator has paused automatic splits, merges or the moves of policies. */
+  readonly isPaused?: (activity: 'splits' | 'merges' | 'policyMoves') => boolean;
 }
 
 /** Early splits stop at this many shards per keyspace, regardless of the number of stores. */

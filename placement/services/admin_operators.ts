@@ -146,7 +146,7 @@ async function begin(
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
   const desired = toDesiredReplicas(ctx, shard, change.request);
-  const toResponse = (): OperatorResponse => ({ operator: operatorToWire(operator, work.view.nowMs) });
+  const toResponse = (): OperatorResponse => ({ operator: operatorToWire(operator, work.view) });
   try {
     await Promise.all([
       desired.override && recordEndedOperators(ctx, shard.shardId),
@@ -184,7 +184,7 @@ export async function cancelOperator(
     `canceled by ${user === '' ? 'request' : `user ${user}`}`,
   );
   if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
-  const response = { operator: operatorToWire(operator, work.view.nowMs) };
+  const response = { operator: operatorToWire(operator, work.view) };
   await ctx.commit({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] }, response);
   return response;
 }

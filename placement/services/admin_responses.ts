@@ -45,6 +45,7 @@ export function drainStatus({ member, work }: LeaderContext, storeId: number): O
     rejectPrecondition('NOT_DRAINING', message);
   }
   const { left, perSecond, remainingMs } = progress;
+  const copies = work.monitor.copies.ofDrain(storeId);
   return {
     store: storeToWire(store, member.state, work.view),
     ...left,
@@ -53,6 +54,7 @@ export function drainStatus({ member, work }: LeaderContext, storeId: number): O
     replicasPerS: perSecond?.replicas ?? 0,
     bytesPerS: perSecond?.bytes ?? 0,
     remainingMs: remainingMs ?? undefined,
+    progress: copies,
   };
 }
 

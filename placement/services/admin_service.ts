@@ -133,7 +133,7 @@ export function adminService(member: PlacementMember): AdminServer {
       const { table } = work.planner;
       const all = [...(history ? table.history() : []), ...table.running()];
       const operators = shardId === 0 ? all : all.filter(({ plan }) => lockedShards(plan).includes(shardId));
-      return { operators: operators.map((operator) => operatorToWire(operator, work.view.nowMs)) };
+      return { operators: operators.map((operator) => operatorToWire(operator, work.view)) };
     }),
     waitOperator: atLeader(member, methods.waitOperator, (request, ctx) => waitOperator(ctx, request)),
     cancelOperator: serveChange(member, methods.cancelOperator, {

@@ -3,6 +3,7 @@ import type { Operator as WireOperator, ShardStatus as WireShardStatus } from '.
 import { type Keyspace, KeyspaceState, type ShardRoute, type Store } from '../../src/gen/skerry/v1/meta.js';
 import { type ClusterView, storeStates } from '../view/cluster_view.js';
 import type { LeaderTable } from '../view/leader_table.js';
+import { measureOperator } from '../operators/copy_progress.js';
 import { isFinished, type Operator, type OperatorState } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -60,7 +61,12 @@ const operatorStates: Readonly<Record<OperatorState, WireOperatorState>> = {
   replaced: WireOperatorState.REPLACED,
 };
 
-export function operatorToWire(operator: Operator, nowMs: number): WireOperator {
+export function findKeyspaceName({ keyspaceId, plan }: Operator, state: ClusterState): string | undefined {
+  return state.keyspaces.get(state.shards.get(plan.shardId)?.keyspaceId ?? keyspaceId)?.name;
+}
+
+export function operatorToWire(operator: Operator, view: ClusterView): WireOperator {
+  const { nowMs } = view;
   return {
     operatorId: operator.operatorId,
     shardId: operator.plan.shardId,
@@ -72,6 +78,8 @@ export function operatorToWire(operator: Operator, nowMs: number): WireOperator 
     reason: operator.reason,
     source: operator.plan.source,
     endedAgeMs: isFinished(operator) ? Math.round(nowMs - operator.finishedAtMs) : undefined,
+    progress: measureOperator(operator, view),
+    keyspace: findKeyspaceName(operator, view.state),
   };
 }
 
@@ -89,6 +97,6 @@ export function shardStatusToWire(
     approximateKeys: status?.approximateKeys ?? 0,
     readsPerS: status?.readsPerS ?? 0,
     writesPerS: status?.writesPerS ?? 0,
-    operator: operator === undefined ? undefined : operatorToWire(operator, view.nowMs),
+    operator: operator === undefined ? undefined : operatorToWire(operator, view),
   };
 }

@@ -20,7 +20,7 @@ export async function waitOperator(
 ): Promise<OperatorResponse> {
   const operator = await findOperator(ctx, operatorId);
   if (!(await waitForEnd(ctx, operator, timeoutMs))) throw timeoutError(ctx);
-  return { operator: operatorToWire(operator, ctx.work.view.nowMs) };
+  return { operator: operatorToWire(operator, ctx.work.view) };
 }
 
 /** Completes the response of a change. With `wait`, any end other than `wanted` is an error. */
@@ -41,7 +41,7 @@ export async function awaitOutcome(
   } else if (isFinished(operator) && operator.state !== wanted) {
     error = failedPrecondition(`OPERATOR_${operator.state.toUpperCase()}`, operator.reason);
   }
-  return { operator: { ...started, ...operatorToWire(operator, ctx.work.view.nowMs) }, error };
+  return { operator: { ...started, ...operatorToWire(operator, ctx.work.view) }, error };
 }
 
 async function findOperator(ctx: LeaderContext, operatorId: number): Promise<Operator> {

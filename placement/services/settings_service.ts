@@ -34,7 +34,7 @@ export function findPauseWarnings({ settings }: LeaderWork): HealthWarning[] {
     .list()
     .filter(({ name, changed }) => changed && name.startsWith('pause.'))
     .map(({ name, value }) => ({
-      problem: `placement has paused ${name.replace('pause.', '')}${value === 'true' ? '' : ` ${value}`}`,
+      problem: `placement has paused ${name.replace('pause.', '').replace('_', ' ')}${value === 'true' ? '' : ` ${value}`}`,
       command: `skerry cluster settings reset ${name}`,
     }));
 }

@@ -12,6 +12,7 @@ import { IdMap } from '../state/id_map.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
 import { dependsOnOneZone, findDependentMachines, findSharedMachine, findSpreadLabel } from './failure_domains.js';
+import { countMissingCopies } from './missing_copies.js';
 
 interface CountedStatus extends Pick<ShardReport, 'approximateBytes' | 'approximateKeys' | 'sizeKnown' | 'mirror'> {
   readonly progress: readonly ReplicaProgress[];
@@ -55,6 +56,9 @@ export class KeyspaceTotals {
   readonly unmet = new Map<string, Set<number>>();
   /** The number of shards to which an override gives fewer voters than the policy does. */
   lowered = 0;
+  /** The copies that the policy needs and that have not begun, and their size. */
+  missingCopies = 0;
+  missingBytes = 0;
   /** Grows whenever a shard is counted. */
   changes = 0;
 }
@@ -73,6 +77,7 @@ interface Entry {
   readonly isUnderReplicated: boolean;
   readonly isExposed: boolean;
   readonly isLowered: boolean;
+  readonly missingCopies: number;
   /** The id of its range, if it does not meet its policy. */
   readonly unmetIn: string | null;
   readonly machines: readonly string[];
@@ -295,6 +300,7 @@ export class ShardCensus {
       isWithoutLeader: this.#stores.get(leaderStoreId)?.isConnected !== true,
       isUnderReplicated: healthy < required,
       isExposed: spreadLabel !== null && dependsOnOneZone(voters, spreadLabel),
+      missingCopies: countMissingCopies(view.state, shard, policy),
       isLowered: view.state.usesOverrides && rules.voters < policy.policyVoters,
       unmetIn: isUnmet ? toRangeId(range) : null,
       machines: findDependentMachines(shard, this.#machineOf),
@@ -319,12 +325,14 @@ export class ShardCensus {
     if (entry.isUnderReplicated) this.#unhealthy.underReplicated += by;
     if (entry.isExposed) mark(totals.exposed, shardId, by);
     if (entry.isLowered) totals.lowered += by;
+    totals.missingCopies += by * entry.missingCopies;
     if (entry.unmetIn !== null) markIn(totals.unmet, entry.unmetIn, shardId, by);
     if (leaderStoreId !== 0) addCount(totals.leaders, leaderStoreId, by);
     for (const machine of entry.machines) addCount(this.#machines, machine, by);
     if (status === undefined) return;
     this.#reported += by;
     totals.bytes += by * status.approximateBytes;
+    totals.missingBytes += by * entry.missingCopies * status.approximateBytes;
     totals.keys += by * status.approximateKeys;
     if (status.sizeKnown) totals.measured += by;
     if (status.mirror !== undefined) markIn(totals.mirrors, status.mirror.role, shardId, by);

@@ -20,6 +20,7 @@ import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { clockProblemMs } from '../clock/limits.js';
 import { ShardLoads } from './shard_loads.js';
+import type { SnapshotStatus } from '../../src/consensus/host/snapshots/snapshot_meter.js';
 
 /** How much a shard's size must change to be reported again. */
 const sizeChangeRatio = 0.1;
@@ -30,12 +31,18 @@ const sizeChangeRatio = 0.1;
 const sizeChangeMin: ShardSize = { bytes: 16 * 1024, keys: 10 };
 const stableSizeChangeMin: ShardSize = { bytes: 0, keys: 0 };
 
+/** A snapshot that makes progress is reported at this interval, in milliseconds. */
+const snapshotReportMs = 500;
+
+type MeasuredProgress = ReplicaProgress & { readonly snapshot?: SnapshotStatus | undefined };
+type MeasuredReport = Omit<ShardReport, 'progress'> & { readonly progress: MeasuredProgress[] };
+
 type ShardSize = Pick<RangeSize, 'bytes' | 'keys'>;
 
 /**
  * Decides which shards to report to placement. Each shard that this store leads is reported once per session,
- * and then only when its descriptor, term, size, load, mirror role or replica health changes. Match indexes
- * are included but never trigger a report.
+ * and then only when its descriptor, term, size, load, mirror role or replica health changes, or while it
+ * sends a snapshot. Match indexes are included but never trigger a report.
  */
 export class ShardReports {
   readonly #replicas: Replicas;
@@ -223,7 +230,7 @@ export class ShardReports {
     return measured?.version === getEpoch(shard).version ? measured.size : undefined;
   }
 
-  #report(machine: ShardStateMachine, group: Group): ShardReport {
+  #report(machine: ShardStateMachine, group: Group): MeasuredReport {
     const status = group.status();
     const size = this.#currentSize(machine);
     const { mirror } = machine.state;
@@ -244,12 +251,13 @@ export class ShardReports {
     };
   }
 
-  #listProgress(status: GroupStatus): ReplicaProgress[] {
-    return status.progress.map(({ replicaId, match, state, recentActive }) => ({
+  #listProgress(status: GroupStatus): MeasuredProgress[] {
+    return status.progress.map(({ replicaId, match, state, recentActive, snapshot }) => ({
       replicaId,
       down: this.#silenceMs(status.groupId, replicaId, recentActive || replicaId === status.replicaId) >= replicaDownMs,
       pending: match === 0 || state === 'snapshot' || status.lastIndex - match > pendingEntries,
       matchIndex: match,
+      ...(snapshot && { snapshot }),
     }));
   }
 
@@ -278,11 +286,21 @@ function heldReplica({ shardId, replicaId, shard }: ShardStateMachine): HeldRepl
   return { shardId, replicaId, epoch: getEpoch(shard), keyspaceId: shard.keyspaceId };
 }
 
-function fingerprint(report: ShardReport): string {
+/** A snapshot that takes less than one interval causes no reports of its own. */
+function fingerprintSnapshot({ snapshot }: MeasuredProgress): string {
+  if (snapshot === undefined) return '';
+  const { activeMs, stalled, delivered, restarts } = snapshot;
+  const intervals = Math.floor(activeMs / snapshotReportMs);
+  return intervals === 0 && !stalled ? '' : [intervals, stalled, delivered, restarts].join('/');
+}
+
+function fingerprint(report: MeasuredReport): string {
   const { shard, term, progress, mirror } = report;
   const role =
     mirror === undefined ? '' : ` ${mirror.role} ${mirror.peer?.clusterId ?? 0}.${mirror.peer?.keyspaceId ?? 0}`;
-  const health = progress.map((p) => `${p.replicaId}${p.down ? 'd' : ''}${p.pending ? 'p' : ''}`).join();
+  const health = progress
+    .map((p) => `${p.replicaId}${p.down ? 'd' : ''}${p.pending ? `p${fingerprintSnapshot(p)}` : ''}`)
+    .join();
   return `${shard?.epoch?.confVer ?? 0}.${shard?.epoch?.version ?? 0} ${term} ${health}${role}`;
 }
 

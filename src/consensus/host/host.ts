@@ -5,6 +5,7 @@ import type { PeerStatus, RaftStatus } from '../../raft/status.js';
 import type { SnapshotHeadInfo } from '../../net/transport/transport.js';
 import type { Command, EntryStamp } from '../../net/wire/entry_codec.js';
 import type { ClockSample } from '../../gen/skerry/v1/raft.js';
+import type { SnapshotStatus } from './snapshots/snapshot_meter.js';
 
 export interface GroupSpec<Result = unknown> {
   readonly groupId: number;
@@ -121,6 +122,8 @@ export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
 interface MemberStatus extends Pick<PeerStatus, 'replicaId' | 'match' | 'state' | 'recentActive' | 'learner'> {
   /** See StateMachineHooks.leaderRank(). */
   readonly leaderRank?: number;
+  /** The last snapshot for the member in this term. */
+  readonly snapshot?: SnapshotStatus | undefined;
 }
 
 /** Returns the best-ranked and then most up-to-date of the recently active voters, or null if none fits. */

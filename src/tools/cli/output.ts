@@ -46,7 +46,25 @@ export function writeValue(value: Buffer): Promise<void> {
   return write(`${value.toString().replaceAll('\r\n', '\n')}${value.at(-1) === 0x0a ? '' : '\n'}`);
 }
 
+let hasLiveLine = false;
+
+/** Draws a line on standard error that the next one replaces. It draws nothing unless that is a terminal. */
+export function drawLiveLine(text: string): void {
+  const { isTTY, columns } = process.stderr;
+  if (!isTTY) return;
+  const line = escapeUnprintable(text);
+  // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
+  process.stderr.write(`\r${columns > 0 ? line.slice(0, columns - 1) : line}\u001b[K`);
+  hasLiveLine = true;
+}
+
+export function clearLiveLine(): void {
+  if (hasLiveLine) process.stderr.write('\r\u001b[K');
+  hasLiveLine = false;
+}
+
 export function message(text: string): void {
+  clearLiveLine();
   process.stderr.write(`${escapeLines(text)}\n`);
 }
 
@@ -112,6 +130,11 @@ const barWidth = 20;
 /** Below this share of the work, the startup time would dominate the estimate. */
 const estimateShareMin = 0.01;
 
+/** Formats a share from 0 to 1 as a bar and a percentage. */
+export function formatBar(share: number): string {
+  return `[${'#'.repeat(Math.round(share * barWidth)).padEnd(barWidth)}] ${Math.floor(share * 100)}%`;
+}
+
 /**
  * Shows progress on standard error: a live bar with the estimated time left on a terminal, and otherwise a
  * line every ten seconds.
@@ -136,13 +159,8 @@ export class ProgressBar {
     if (nowMs - this.#drawnMs < (this.#live ? redrawMs : logLineMs)) return;
     this.#drawnMs = nowMs;
     const line = this.#line(fraction ?? (this.#total > 0 ? this.#done / this.#total : null));
-    if (!this.#live) {
-      message(line);
-      return;
-    }
-    // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
-    const { columns } = process.stderr;
-    process.stderr.write(`\r${columns > 0 ? line.slice(0, columns - 1) : line}\u001b[K`);
+    if (this.#live) drawLiveLine(line);
+    else message(line);
   }
 
   #line(fraction: number | null): string {
@@ -151,14 +169,12 @@ export class ProgressBar {
     const counts = `${this.#done.toLocaleString('en')} ${this.#what}, ${rate.toLocaleString('en')}/s`;
     if (fraction === null) return counts;
     const share = Math.min(1, fraction);
-    const bar = '#'.repeat(Math.round(share * barWidth)).padEnd(barWidth);
     const left =
       share >= estimateShareMin && share < 1 ? ` ${formatDuration((elapsedMs * (1 - share)) / share)} left,` : '';
-    return `[${bar}] ${Math.floor(share * 100)}%,${left} ${counts}`;
+    return `${formatBar(share)},${left} ${counts}`;
   }
 
   finish(): void {
-    if (this.#live) process.stderr.write('\r\u001b[K');
     const seconds = (performance.now() - this.#startMs) / 1000;
     message(`${this.#line(null)} (${seconds.toFixed(1)} s)`);
   }

@@ -3,6 +3,7 @@ import { isCorruptionError } from '../../../storage/engine.js';
 import type { Message } from '../../../raft/message.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
+import { SnapshotMeter, type SnapshotStatus } from './snapshot_meter.js';
 
 interface SendJob {
   /** Identifies the group and the follower. */
@@ -25,6 +26,8 @@ export class SnapshotSender {
   readonly #active = new Set<string>();
   readonly #queue: SendJob[] = [];
   readonly #running = new Set<Promise<void>>();
+  /** The last snapshot of each follower, by its replica id. */
+  readonly #meters = new WeakMap<Replica, Map<number, SnapshotMeter>>();
 
   constructor(host: HostContext) {
     this.#host = host;
@@ -46,6 +49,12 @@ export class SnapshotSender {
     peer.pins.pin(message.to, peer.appliedIndex);
     this.#queue.push({ key, peer, message });
     this.#startNext();
+  }
+
+  /** Returns the progress of the last snapshot that the peer has begun to send to a follower in this term. */
+  findStatus(peer: Replica, replicaId: number): SnapshotStatus | undefined {
+    const meter = this.#meters.get(peer)?.get(replicaId);
+    return meter?.term === peer.term() ? meter.status(this.#host.runtime.nowMs()) : undefined;
   }
 
   /** Discards the queued jobs and waits for the running ones. */
@@ -85,6 +94,7 @@ export class SnapshotSender {
       peer.pins.markSent(message.to, this.#host.runtime.nowMs() + this.#host.options.compaction.snapshotPinMs);
     } else {
       peer.pins.unpin(message.to);
+      this.#meters.get(peer)?.get(message.to)?.markFailed();
     }
     // A snapshot sent in an earlier term does not count as a success in the current term.
     if (isRunning(this.#host)) peer.snapshotReported(message.to, ok && peer.term() === message.term);
@@ -95,7 +105,10 @@ export class SnapshotSender {
     if (peer.stopped || !peer.isLeader() || hostId === 0 || !this.#host.transport.isConnected(hostId)) return false;
     const snapshot = await peer.stateMachine.openSnapshot();
     const { meta, descriptor, formatVersion } = snapshot;
-    await this.#host.transport.sendSnapshot(hostId, {
+    const { runtime, transport } = this.#host;
+    const meter = this.#openMeter(peer, message);
+    meter.beginAttempt(runtime.nowMs());
+    await transport.sendSnapshot(hostId, {
       head: { groupId: peer.groupId, message: { ...message, snapshot: meta }, descriptor, formatVersion },
       next: () => {
         if (peer.stopped || !isRunning(this.#host)) return Promise.reject(new Error('the group was stopped'));
@@ -104,8 +117,20 @@ export class SnapshotSender {
           throw error;
         });
       },
+      acknowledged: (bytes) => meter.acknowledge(bytes, runtime.nowMs()),
       close: () => snapshot.close(),
     });
+    meter.markDelivered();
     return true;
+  }
+
+  /** Continues the meter of a failed attempt, or starts a new one. Those of removed followers are dropped. */
+  #openMeter(peer: Replica, { to, term }: Message): SnapshotMeter {
+    const meters = this.#meters.get(peer) ?? new Map<number, SnapshotMeter>();
+    for (const replicaId of meters.keys()) if (peer.findHost(replicaId) === 0) meters.delete(replicaId);
+    const last = meters.get(to);
+    const meter = last?.term === term && !last.isDelivered ? last : new SnapshotMeter(term, this.#host.runtime.nowMs());
+    this.#meters.set(peer, meters.set(to, meter));
+    return meter;
   }
 }

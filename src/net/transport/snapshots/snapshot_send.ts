@@ -105,7 +105,9 @@ export class OutgoingSnapshot {
       throw new SnapshotError('broken', `the receiver acknowledged ${ack.chunks} chunks of ${this.#next}`);
     }
     for (; this.acked < ack.chunks; this.acked++) {
-      this.#inFlightBytes -= must(this.#unacked.shift(), 'a chunk is kept until it is acknowledged').length;
+      const { length } = must(this.#unacked.shift(), 'a chunk is kept until it is acknowledged');
+      this.#inFlightBytes -= length;
+      this.#source.acknowledged?.(length);
     }
     this.#done = ack.done;
   }

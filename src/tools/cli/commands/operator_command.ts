@@ -2,12 +2,20 @@ import type { Command } from 'commander';
 import { type Operator, OperatorState } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { type Column, enumName, printRows } from '../output.js';
+import { copyView, describeCopyView } from '../copy_progress.js';
 
 export type OperatorView = ReturnType<typeof operatorView>;
 
 /** An operator as the CLI prints it. `endedAgeMs` is null while it is running. */
 export function operatorView(operator: Operator) {
-  return { ...operator, state: enumName(OperatorState, operator.state), endedAgeMs: operator.endedAgeMs ?? null };
+  return {
+    ...operator,
+    state: enumName(OperatorState, operator.state),
+    endedAgeMs: operator.endedAgeMs ?? null,
+    keyspace: operator.keyspace ?? null,
+    progress: copyView(operator.progress),
+    warnings: operator.warnings?.values ?? [],
+  };
 }
 
 export const operatorColumns: readonly Column<OperatorView>[] = [
@@ -18,6 +26,7 @@ export const operatorColumns: readonly Column<OperatorView>[] = [
   { title: 'STEP', value: (o) => `${Math.min(o.currentStep + 1, o.steps.length)}/${o.steps.length}` },
   { title: 'AGE', value: (o) => `${(o.ageMs / 1000).toFixed(1)} s` },
   { title: 'BY', value: (o) => o.source },
+  { title: 'COPIED', value: (o) => (o.progress === null ? '-' : describeCopyView(o.progress)) },
   { title: 'STEPS', value: (o) => o.steps.join('; ') },
   { title: 'REASON', value: (o) => o.reason },
 ];

@@ -6,6 +6,7 @@ import { parseKeyArgument } from '../key_arguments.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { operatorColumns, operatorView } from './operator_command.js';
+import { withOperatorBar } from '../operator_bar.js';
 import { message, print, printOne, printRows } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { shardVerifyCommand } from './shard_verify.js';
@@ -22,6 +23,7 @@ interface ChangeFlags {
   readonly to: number;
   readonly into: number;
   readonly learner?: boolean;
+  readonly force?: boolean;
   readonly dryRun?: boolean;
   readonly at?: string;
   readonly atHex?: string;
@@ -54,13 +56,20 @@ function operatorCommand(
         to: await resolveStoreId(admin, given.to),
       };
       if (flags.dryRun === true && toDryRun !== undefined) {
-        const plan = await admin.planReplicaChange({ shardId: shard, ...toDryRun(flags) });
+        const plan = await admin.planReplicaChange({
+          shardId: shard,
+          ...(flags.force && { force: true }),
+          ...toDryRun(flags),
+        });
         await print(plan, `${[...plan.steps, ...plan.warnings.map((text) => `warning: ${text}`)].join('\n')}\n`);
         message('nothing was changed');
         return;
       }
-      const operator = operatorView(await change(admin, shard, flags));
+      const operator = operatorView(
+        await withOperatorBar(admin, { shardId: shard }, () => change(admin, shard, flags)),
+      );
       await printRows([operator], operatorColumns);
+      for (const text of operator.warnings) message(`warning: ${text}`);
       if (flags.wait && operator.state !== 'success') {
         throw new CommandError(
           exitCodes.failure,
@@ -116,8 +125,8 @@ export function shardCommand(): Command {
   const add = operatorCommand(
     'add-replica',
     'add a replica on a store',
-    (admin, shard, { store, learner, wait }) =>
-      admin.addReplica({ shardId: shard, storeId: store, learner: learner ?? false, wait }),
+    (admin, shard, { store, learner, wait, force }) =>
+      admin.addReplica({ shardId: shard, storeId: store, learner: learner ?? false, wait, ...(force && { force }) }),
     ({ store, learner = false }) => ({ addStoreId: store, learner }),
   )
     .requiredOption('--store <store>', `the store that gets the replica: ${storeNameHelp}`, parseStoreName)
@@ -125,7 +134,8 @@ export function shardCommand(): Command {
   const move = operatorCommand(
     'move-replica',
     'move a replica from one store to another',
-    (admin, shard, { from, to, wait }) => admin.moveReplica({ shardId: shard, fromStoreId: from, toStoreId: to, wait }),
+    (admin, shard, { from, to, wait, force }) =>
+      admin.moveReplica({ shardId: shard, fromStoreId: from, toStoreId: to, wait, ...(force && { force }) }),
     ({ from, to }) => ({ addStoreId: to, removeStoreId: from }),
   )
     .requiredOption('--from <store>', `the store that has the replica: ${storeNameHelp}`, parseStoreName)
@@ -133,19 +143,24 @@ export function shardCommand(): Command {
   const remove = operatorCommand(
     'remove-replica',
     'remove the replica on a store',
-    (admin, shard, { store, wait }) => admin.removeReplica({ shardId: shard, storeId: store, wait }),
+    (admin, shard, { store, wait, force }) =>
+      admin.removeReplica({ shardId: shard, storeId: store, wait, ...(force && { force }) }),
     ({ store }) => ({ removeStoreId: store }),
   ).requiredOption('--store <store>', `the store that has the replica: ${storeNameHelp}`, parseStoreName);
   const promote = operatorCommand(
     'promote-learner',
     'turn the learner on a store into a voter',
-    (admin, shard, { store, wait }) => admin.promoteLearner({ shardId: shard, storeId: store, wait }),
+    (admin, shard, { store, wait, force }) =>
+      admin.promoteLearner({ shardId: shard, storeId: store, wait, ...(force && { force }) }),
   ).requiredOption('--store <store>', `the store of the learner: ${storeNameHelp}`, parseStoreName);
   const transfer = operatorCommand(
     'transfer-leader',
     'transfer leadership to the replica on a store',
-    (admin, shard, { store, wait }) => admin.transferLeader({ shardId: shard, storeId: store, wait }),
+    (admin, shard, { store, wait, force }) =>
+      admin.transferLeader({ shardId: shard, storeId: store, wait, ...(force && { force }) }),
   ).requiredOption('--store <store>', `the store that should lead: ${storeNameHelp}`, parseStoreName);
+  for (const command of [add, move, remove, promote, transfer])
+    command.option('--force', 'make the change even if placement would undo it immediately');
   const release = operatorCommand(
     'release',
     'let the balancer move a shard again after a manual change',

@@ -4,6 +4,7 @@ import { Partitioning, ReplicaRole } from '../../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
 import { formatRate, type Column, enumName } from '../output.js';
 import { formatSize } from '../../../base/format_size.js';
+import { describeCopyView } from '../copy_progress.js';
 
 export type ShardView = ReturnType<typeof shardView>;
 
@@ -79,4 +80,5 @@ export const shardDetailColumns: readonly Column<ShardView>[] = [
         .join('; '),
   },
   { title: 'STEPS', value: (s) => s.operator?.steps.join('; ') ?? '-' },
+  { title: 'COPIED', value: ({ operator }) => (operator?.progress ? describeCopyView(operator.progress) : '-') },
 ];

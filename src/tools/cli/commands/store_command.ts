@@ -1,9 +1,10 @@
 import { setTimeout } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import type { GetDrainResponse } from '../../../gen/skerry/v1/admin.js';
+import { CopyState, type GetDrainResponse } from '../../../gen/skerry/v1/admin.js';
 import { type Store, StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun } from '../command_context.js';
+import { CopyBar, copyView, describeCopy, describeCopyView } from '../copy_progress.js';
 import { plural } from '../../../base/plural.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
 import { type Column, message, enumName, print, printRows } from '../output.js';
@@ -61,6 +62,7 @@ function drainView(drain: GetDrainResponse) {
     replicasPerS: measured ? replicasPerS : null,
     bytesPerS: measured ? bytesPerS : null,
     remainingMs: remainingMs ?? null,
+    progress: copyView(drain.progress),
   };
 }
 
@@ -73,6 +75,7 @@ const drainColumns: readonly Column<ReturnType<typeof drainView>>[] = [
   { title: 'REPLICAS/S', value: (d) => d.replicasPerS?.toFixed(2) ?? 'unknown' },
   { title: 'BYTES/S', value: (d) => (d.bytesPerS === null ? 'unknown' : formatSize(d.bytesPerS)) },
   { title: 'TIME LEFT', value: (d) => (d.remainingMs === null ? 'unknown' : `${Math.ceil(d.remainingMs / 1_000)} s`) },
+  { title: 'COPIED', value: (d) => (d.progress === null ? '-' : describeCopyView(d.progress)) },
 ];
 
 interface DrainFlags {
@@ -83,19 +86,28 @@ interface DrainFlags {
   readonly wait?: boolean;
 }
 
-/** Reports what is left from time to time, and what holds the drain back if nothing has moved. */
+/**
+ * Shows a bar on a terminal, and otherwise reports what is left from time to time. If nothing moves, it also
+ * says what holds the drain back.
+ */
 async function waitUntilDrained(admin: AdminClient, storeId: number, leadersOnly: boolean): Promise<void> {
-  let reported = { left: '', atMs: performance.now() };
+  const bar = new CopyBar();
+  let reported = { left: '', why: '', atMs: performance.now() };
   for (let polls = 0; ; polls++) {
     if (polls > 0) await setTimeout(drainCheckMs);
-    const { leaders, replicas } = await admin.getDrain(storeId);
+    const { leaders, replicas, progress } = await admin.getDrain(storeId);
     if (leaders === 0 && (leadersOnly || replicas === 0)) return;
-    if (performance.now() - reported.atMs < drainReportMs) continue;
     const left = `${plural(leaders, 'leader')}${leadersOnly ? '' : ` and ${plural(replicas, 'replica')}`} left`;
-    const decisions = left === reported.left ? await admin.whyStore(storeId) : [];
+    const hasBytes = progress !== undefined && progress.totalBytes > 0;
+    bar.show(progress, hasBytes ? plural(replicas, 'replica') : left);
+    if (performance.now() - reported.atMs < drainReportMs) continue;
+    const isMoving = left !== reported.left || progress?.state === CopyState.COPYING;
+    const decisions = isMoving ? [] : await admin.whyStore(storeId);
     const reasons = decisions.filter(({ wants, heldBy }) => wants !== '' && heldBy !== '').map(({ detail }) => detail);
-    message([left, ...new Set(reasons)].join('; '));
-    reported = { left, atMs: performance.now() };
+    const why = [...new Set(reasons)].join('; ');
+    if (!process.stderr.isTTY) message([left, why, hasBytes && describeCopy(progress)].filter(Boolean).join('; '));
+    else if (why !== '' && why !== reported.why) message(`${left}; ${why}`);
+    reported = { left, why, atMs: performance.now() };
   }
 }
 

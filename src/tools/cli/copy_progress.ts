@@ -1,0 +1,77 @@
+import { formatSize } from '../../base/format_size.js';
+import { plural } from '../../base/plural.js';
+import { type CopyProgress, CopyState } from '../../gen/skerry/v1/admin.js';
+import { clearLiveLine, drawLiveLine, enumName, formatBar, formatDuration } from './output.js';
+
+export interface CopyView extends Pick<CopyProgress, 'copiedBytes' | 'totalBytes' | 'restarts' | 'estimated'> {
+  readonly state: string;
+  readonly bytesPerS: number | null;
+  readonly remainingMs: number | null;
+}
+
+/** The progress of copies as the CLI prints it in JSON. */
+export function copyView(progress: CopyProgress | undefined): CopyView | null {
+  return progress === undefined ? null : toView(progress);
+}
+
+function toView(progress: CopyProgress): CopyView {
+  const { copiedBytes, totalBytes, bytesPerS = null, remainingMs = null, restarts, estimated } = progress;
+  const state = enumName(CopyState, progress.state);
+  return { state, copiedBytes, totalBytes, bytesPerS, remainingMs, restarts, estimated };
+}
+
+/** Returns a text such as "120.0 MiB of 477.0 MiB, 60.0 MiB/s, 6 s left". */
+export function describeCopy(progress: CopyProgress): string {
+  return describeCopyView(toView(progress));
+}
+
+export function describeCopyView(view: CopyView): string {
+  const { state, copiedBytes, totalBytes, bytesPerS, remainingMs, restarts, estimated } = view;
+  const copied = `${estimated ? 'about ' : ''}${formatSize(copiedBytes)}`;
+  if (state === 'done') return copied;
+  if (estimated && copiedBytes === 0) return `${formatSize(totalBytes)} to copy, progress not reported`;
+  const parts = [`${copied} of ${formatSize(totalBytes)}`];
+  if (remainingMs === null) parts.push(state);
+  else parts.push(`${formatSize(Math.round(bytesPerS ?? 0))}/s`, `${formatDuration(remainingMs)} left`);
+  if (restarts > 0) parts.push(plural(restarts, 'restart'));
+  return parts.join(', ');
+}
+
+/** Shows the progress of copies on standard error if that is a terminal, and otherwise prints nothing. */
+export class CopyBar {
+  #last: CopyProgress | undefined;
+  /** The bytes that earlier placement leaders have counted, and that the current one leaves out. */
+  #earlierBytes = 0;
+
+  /** Without `progress`, as from an older placement service, the line has only the note. */
+  show(progress: CopyProgress | undefined, note = ''): void {
+    drawLiveLine(this.format(progress, note));
+  }
+
+  clear(): void {
+    clearLiveLine();
+  }
+
+  format(reported: CopyProgress | undefined, note = ''): string {
+    const progress = reported && this.#continueCount(reported);
+    if (progress === undefined || progress.totalBytes === 0) return note;
+    const { state, copiedBytes, totalBytes } = progress;
+    // The total is an estimate until the data has arrived.
+    const shareMax = state === CopyState.DONE || state === CopyState.INSTALLING ? 1 : 0.99;
+    const line = `${formatBar(Math.min(shareMax, copiedBytes / totalBytes))}, ${describeCopy(progress)}`;
+    return note === '' ? line : `${line}; ${note}`;
+  }
+
+  #continueCount(progress: CopyProgress): CopyProgress {
+    const last = this.#last;
+    const isNewCount = last !== undefined && last.sinceUnixMs !== progress.sinceUnixMs;
+    const earlierBytes = this.#earlierBytes + (isNewCount ? Math.max(0, last.copiedBytes - progress.copiedBytes) : 0);
+    // A new leader begins its count once the shards have reported. Until then, its figures are incomplete.
+    if (progress.sinceUnixMs !== undefined) {
+      this.#last = progress;
+      this.#earlierBytes = earlierBytes;
+    }
+    const totalBytes = Math.max(progress.totalBytes + earlierBytes, isNewCount ? last.totalBytes : 0);
+    return { ...progress, copiedBytes: progress.copiedBytes + earlierBytes, totalBytes };
+  }
+}
