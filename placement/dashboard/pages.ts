@@ -2,9 +2,7 @@ import { plural } from '../../src/base/plural.js';
 import { delayAtQuantile } from '../../src/model/delay_buckets.js';
 import type {
   PageResponses,
-  Drain,
   HostedShard,
-  OperatorRow,
   Overview,
   Page,
   ShardDetail,
@@ -15,8 +13,7 @@ import type {
 } from '../../src/model/dashboard_responses.js';
 import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
-import { findEndpoints, isFinished, lockedShards, type Operator } from '../operators/operator.js';
-import { describeStep } from '../operators/step.js';
+import { lockedShards } from '../operators/operator.js';
 import type { Steps } from '../paced_work.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
@@ -29,6 +26,7 @@ import { buildHotKeys, buildSlowList } from './activity_pages.js';
 import { buildBackupList } from './backup_page.js';
 import { buildKeyMap, buildShardRow } from './key_map.js';
 import { buildKeyspaceDetail, buildKeyspaceList } from './keyspace_pages.js';
+import { buildMovesPage, buildOperatorRow, listDrains } from './moves_page.js';
 import { buildPlacementPage } from './placement_page.js';
 import { type PageContext, type PageQuery, parseIdParameter, selectSamples } from './page_query.js';
 
@@ -77,7 +75,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
     warnings: warnings.slice(0, problemsShownMax).map(({ problem, command }) => ({ text: problem, cure: command })),
     findings: findSlowCauses(context).slice(0, problemsShownMax),
-    drains: listDrains(context).slice(0, drainsShownMax),
+    drains: listDrains(context, drainsShownMax),
     insecure: member.options.insecure ?? false,
     storesUp: stores.filter(({ storeId }) => view.isReachable(storeId) && !view.links.isUnreachable(storeId)).length,
     stores: stores.length,
@@ -234,59 +232,13 @@ function* buildShardDetail({ member, work }: PageContext, query: PageQuery): Ste
     operators: history
       .slice(-rowsShownMax)
       .reverse()
-      .map((operator) => buildOperatorRow(operator, view.nowMs)),
+      .map((operator) => buildOperatorRow(operator, view)),
   };
-}
-
-function buildOperatorRow(operator: Operator, nowMs: number): OperatorRow {
-  const { operatorId, plan, currentStep, state, reason, createdAtMs, finishedAtMs } = operator;
-  const step = plan.steps[currentStep];
-  const hasEnded = isFinished(operator);
-  return {
-    operatorId,
-    shardId: plan.shardId,
-    kind: plan.kind,
-    state,
-    source: plan.user ?? plan.source,
-    ...findEndpoints(plan),
-    reason,
-    step: hasEnded || step === undefined ? '' : describeStep(step),
-    stepNumber: Math.min(currentStep + 1, plan.steps.length),
-    steps: plan.steps.length,
-    ageMs: Math.round(nowMs - createdAtMs),
-    endedAgeMs: hasEnded ? Math.round(nowMs - finishedAtMs) : null,
-  };
-}
-
-function listDrains({
-  member,
-  work: {
-    monitor: { drains },
-  },
-}: PageContext): Drain[] {
-  return member.state.stores.withoutTombstones().flatMap((store): Drain[] => {
-    const progress = drains.progress(store.storeId);
-    if (progress === null) return [];
-    return [{ storeId: store.storeId, state: store.state, ...progress.left, remainingMs: progress.remainingMs }];
-  });
 }
 
 function buildEventList({ work }: PageContext): PageResponses['events'] {
   const { events, more } = work.events.list({ limit: rowsShownMax });
   return { events: events.reverse(), more };
-}
-
-function buildMovesPage(context: PageContext): PageResponses['moves'] {
-  const { view, planner } = context.work;
-  const running = [...planner.table.running()];
-  const rows = (operators: readonly Operator[]): OperatorRow[] =>
-    operators.map((operator) => buildOperatorRow(operator, view.nowMs));
-  return {
-    running: rows(running.slice(0, rowsShownMax)),
-    runningLeftOut: Math.max(0, running.length - rowsShownMax),
-    ended: rows(planner.table.history().slice(-rowsShownMax).reverse()),
-    drains: listDrains(context).slice(0, rowsShownMax),
-  };
 }
 
 /** Returns the display name of a protobuf enum value. */

@@ -1,3 +1,4 @@
+import { type CopyProgress, CopyState } from '../../src/gen/skerry/v1/admin.js';
 import type { StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import { loadSampleMs, monitorTickMs } from '../limits.js';
 import type { Steps } from '../paced_work.js';
@@ -8,7 +9,7 @@ import { LoadHistory } from '../view/load_history.js';
 import { RecentActivity } from '../view/recent_activity.js';
 import { SlowRequests } from '../view/slow_requests.js';
 import { CopyWatch, type CopyWatchOptions } from './copy_watch.js';
-import { DrainWatch } from './drain_watch.js';
+import { type DrainProgress, DrainWatch } from './drain_watch.js';
 import type { LeaderTasks } from './leader_tasks.js';
 
 export interface ClusterMonitorOptions extends CopyWatchOptions {
@@ -64,6 +65,16 @@ export class ClusterMonitor {
     for (const keyspaceId of changes.keyspaces) {
       if (state.keyspaces.get(keyspaceId) === undefined) this.activity.keyspaceTotals.delete(keyspaceId);
     }
+  }
+
+  /** Returns null if the store is neither being drained nor in maintenance. */
+  measureDrain(storeId: number): (DrainProgress & { readonly copies: CopyProgress | undefined }) | null {
+    const drain = this.drains.progress(storeId);
+    if (drain === null) return null;
+    const copies = this.copies.ofDrain(storeId);
+    // The rates of the drain count only whole replicas, which is too coarse while large ones are copied.
+    const copyMs = copies?.state === CopyState.COPYING ? copies.remainingMs : undefined;
+    return { ...drain, remainingMs: copyMs ?? drain.remainingMs, copies };
   }
 
   /** Brings the totals up to date. In a large cluster, that continues in the background. */

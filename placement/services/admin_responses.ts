@@ -39,13 +39,12 @@ function pollIntervalMs({ member, work }: LeaderContext, by: string, blocker: Bl
 /** Returns the progress of a store's drain or transition into maintenance. */
 export function drainStatus({ member, work }: LeaderContext, storeId: number): Omit<GetDrainResponse, 'error'> {
   const store = member.state.stores.find(storeId);
-  const progress = work.monitor.drains.progress(storeId);
+  const progress = work.monitor.measureDrain(storeId);
   if (progress === null) {
     const message = `store ${storeId} is ${store.state}: it is neither being drained nor in maintenance`;
     rejectPrecondition('NOT_DRAINING', message);
   }
-  const { left, perSecond, remainingMs } = progress;
-  const copies = work.monitor.copies.ofDrain(storeId);
+  const { left, perSecond, remainingMs, copies } = progress;
   return {
     store: storeToWire(store, member.state, work.view),
     ...left,

@@ -371,9 +371,23 @@ export interface ShardDetail {
   readonly operators: readonly OperatorRow[];
 }
 
+/** See CopyProgress in admin.proto. A placement leader of release 0.5.0 omits the fields of this type. */
+export interface CopyView {
+  readonly state: string;
+  readonly copiedBytes: number;
+  readonly totalBytes: number;
+  readonly bytesPerS: number | null;
+  readonly remainingMs: number | null;
+  readonly restarts: number;
+  readonly estimated: boolean;
+}
+
 export interface OperatorRow {
   readonly operatorId: number;
   readonly shardId: number;
+  /** Empty if it is no longer known. */
+  readonly keyspace?: string;
+  readonly progress?: CopyView | null;
   readonly kind: string;
   readonly state: string;
   /** The user who requested it, or else admin, checker or scheduler. */
@@ -396,10 +410,14 @@ export interface Moves {
   /** Newest first. */
   readonly ended: readonly OperatorRow[];
   readonly drains: readonly Drain[];
+  /** The keyspaces whose policy needs copies. */
+  readonly policies?: readonly { readonly keyspace: string; readonly progress: CopyView }[];
 }
 
 export interface Drain {
   readonly storeId: number;
+  /** null for maintenance. */
+  readonly progress?: CopyView | null;
   readonly state: string;
   readonly leaders: number;
   readonly replicas: number;

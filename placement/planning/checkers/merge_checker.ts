@@ -1,3 +1,4 @@
+import { formatSize } from '../../../src/base/format_size.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { voterHolders } from '../choose_target.js';
 import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_reason.js';
@@ -59,7 +60,7 @@ function findMergeReason({ view, sizes, operators }: PlanningContext, { shardId 
   if (status?.sizeKnown !== true || sizes.mergeBytes === 0) return null;
   if (!isWithinMergeLimit(view.shardOpsPerSecond(shardId), sizes.splitWork)) return null;
   if (status.approximateBytes < sizes.mergeBytes && status.approximateKeys < sizes.mergeKeys)
-    return `less than ${sizes.mergeBytes} bytes and ${sizes.mergeKeys} keys`;
+    return `less than ${formatSize(sizes.mergeBytes)} and ${sizes.mergeKeys} keys`;
   const isSpare = operators.wasSplitForLoad(shardId) && isWithinMergeLimit(status.approximateBytes, sizes.splitBytes);
   return isSpare ? 'it was split for load' : null;
 }

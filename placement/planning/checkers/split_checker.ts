@@ -1,3 +1,4 @@
+import { formatSize } from '../../../src/base/format_size.js';
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { formatBoundary } from '../../../src/model/range_policy.js';
@@ -118,7 +119,8 @@ function describeExcessSize(status: ShardStatus, sizes: ShardSizes, share: numbe
   const splitBytes = Math.ceil(sizes.splitBytes * share);
   const splitKeys = Math.ceil(sizes.splitKeys * share);
   const { approximateBytes, approximateKeys } = status;
-  if (splitBytes > 0 && approximateBytes > splitBytes) return `${approximateBytes} bytes, above ${splitBytes}`;
+  if (splitBytes > 0 && approximateBytes > splitBytes)
+    return `${formatSize(approximateBytes)}, above ${formatSize(splitBytes)}`;
   if (splitKeys > 0 && approximateKeys > splitKeys) return `${approximateKeys} keys, above ${splitKeys}`;
   return null;
 }

@@ -1,28 +1,18 @@
 import { formatSize } from '../../base/format_size.js';
 import { plural } from '../../base/plural.js';
 import { type CopyProgress, CopyState } from '../../gen/skerry/v1/admin.js';
-import { clearLiveLine, drawLiveLine, enumName, formatBar, formatDuration } from './output.js';
-
-export interface CopyView extends Pick<CopyProgress, 'copiedBytes' | 'totalBytes' | 'restarts' | 'estimated'> {
-  readonly state: string;
-  readonly bytesPerS: number | null;
-  readonly remainingMs: number | null;
-}
+import { toCopyView } from '../../model/copy_view.js';
+import type { CopyView } from '../../model/dashboard_responses.js';
+import { clearLiveLine, drawLiveLine, formatBar, formatDuration } from './output.js';
 
 /** The progress of copies as the CLI prints it in JSON. */
 export function copyView(progress: CopyProgress | undefined): CopyView | null {
-  return progress === undefined ? null : toView(progress);
-}
-
-function toView(progress: CopyProgress): CopyView {
-  const { copiedBytes, totalBytes, bytesPerS = null, remainingMs = null, restarts, estimated } = progress;
-  const state = enumName(CopyState, progress.state);
-  return { state, copiedBytes, totalBytes, bytesPerS, remainingMs, restarts, estimated };
+  return progress === undefined ? null : toCopyView(progress);
 }
 
 /** Returns a text such as "120.0 MiB of 477.0 MiB, 60.0 MiB/s, 6 s left". */
 export function describeCopy(progress: CopyProgress): string {
-  return describeCopyView(toView(progress));
+  return describeCopyView(toCopyView(progress));
 }
 
 export function describeCopyView(view: CopyView): string {

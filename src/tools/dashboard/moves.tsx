@@ -1,5 +1,6 @@
+import { Copied } from './copies.js';
 import { bytes, count, duration } from './format.js';
-import { Operators, StoreLink, Table } from './parts.js';
+import { KeyspaceLink, Operators, StoreLink, Table } from './parts.js';
 import { Fragment, h } from './vendor/preact.js';
 import type { View } from './view.js';
 
@@ -7,7 +8,7 @@ import type { View } from './view.js';
 export const moves: View<'moves'> = {
   title: 'Moves',
   everyMs: 1_000,
-  show: ({ running, runningLeftOut, ended, drains }) => (
+  show: ({ running, runningLeftOut, ended, drains, policies = [] }) => (
     <>
       <h2>In progress</h2>
       <Operators label="In progress" operators={running} none="No moves are in progress." />
@@ -23,6 +24,7 @@ export const moves: View<'moves'> = {
             columns={[
               { title: 'Store', cell: ({ storeId }) => <StoreLink id={storeId} /> },
               { title: 'State', cell: ({ state }) => state },
+              { title: 'Copied', cell: ({ progress }) => <Copied progress={progress} /> },
               { title: 'Leaders left', isNumber: true, cell: ({ leaders }) => count(leaders) },
               { title: 'Replicas left', isNumber: true, cell: ({ replicas }) => count(replicas) },
               { title: 'Bytes left', isNumber: true, cell: ({ bytes: left }) => bytes(left) },
@@ -31,6 +33,21 @@ export const moves: View<'moves'> = {
                 isNumber: true,
                 cell: ({ remainingMs }) => (remainingMs === null ? 'unknown' : duration(remainingMs)),
               },
+            ]}
+          />
+        </>
+      )}
+      {policies.length > 0 && (
+        <>
+          <h2>Policies being applied</h2>
+          <Table
+            label="Policies being applied"
+            rows={policies}
+            keyOf={({ keyspace }) => keyspace}
+            none=""
+            columns={[
+              { title: 'Keyspace', cell: ({ keyspace }) => <KeyspaceLink name={keyspace} /> },
+              { title: 'Copied', cell: ({ progress }) => <Copied progress={progress} /> },
             ]}
           />
         </>

@@ -1,4 +1,5 @@
 import type { KeyspaceChoice, OperatorRow, StoreRow, PendingChange } from '../../model/dashboard_responses.js';
+import { Copied } from './copies.js';
 import { count, duration } from './format.js';
 import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo } from './view.js';
@@ -171,10 +172,12 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
       none={props.none}
       columns={[
         { title: 'Operator', cell: ({ kind }) => kind },
+        { title: 'Keyspace', cell: ({ keyspace = '' }) => (keyspace === '' ? '–' : <KeyspaceLink name={keyspace} />) },
         { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
         { title: 'From', cell: ({ fromStoreIds }) => renderStores(fromStoreIds) },
         { title: 'To', cell: ({ toStoreIds }) => renderStores(toStoreIds) },
         { title: 'State', cell: renderState },
+        { title: 'Copied', cell: ({ progress }) => <Copied progress={progress} /> },
         { title: 'Reason', cell: ({ reason, source }) => `${reason} (${source})` },
         { title: 'Duration', isNumber: true, cell: ({ ageMs, endedAgeMs }) => duration(ageMs - (endedAgeMs ?? 0)) },
         {

@@ -34,32 +34,32 @@ cases:
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, '1 2 3']
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
   - name: two shards are not merged if the result would soon be split by size
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 130 MiB }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 would be too large after the merge'
   - name: two shards are not merged if the result would soon be split by key count
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 1 MiB, keys: 2000001 }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 would be too large after the merge'
   - name: two shards are not merged if the result would soon be split by load
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 3000 }, { replicas: '1 2 3', bytes: 1 MiB, writes: 7001 }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 would be too large after the merge'
   - name: a merge waits for a neighbour with a lagging replica
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3!', bytes: 1 MiB }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
   - name: a shard is not merged into a neighbour whose number of voters was changed manually
     stores: [up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3 4', bytes: 1 MiB, target: { voters: 4 } }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
   - name: a shard under load is not merged
     stores: [up, up, up]
     initialShards: 1
@@ -69,13 +69,13 @@ cases:
     stores: [up, up, up]
     initialShards: 0
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 1 MiB, keyspace: 2 }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; it has no neighbour'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; it has no neighbour'
   - name: a keyspace whose policy has learners is not merged
     stores: [up, up, up, up]
     initialShards: 1
     rules: { voters: 3, learners: [{ count: 1 }] }
     shards: [{ replicas: '1 2 3 4l', bytes: 1 MiB, times: 2 }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; not all of its replicas are up-to-date voters'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; not all of its replicas are up-to-date voters'
   - name: a replica on a different store first moves to the neighbour's store
     stores: [up, up, up, up]
     initialShards: 1
@@ -90,9 +90,9 @@ cases:
     stores: [up, up, up, draining]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '2 3 4', bytes: 1 MiB }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 is on a store that accepts no replicas'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is on a store that accepts no replicas'
   - name: replicas do not move to stores that satisfy the policy less well
     stores: [up zone=a, up zone=b, up zone=c, up zone=b]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 4', bytes: 1 MiB }]
-    finds: 'deferred: less than 16777216 bytes and 200000 keys; shard 2 satisfies the placement policy less well'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 satisfies the placement policy less well'

@@ -19,7 +19,7 @@ cases:
   - name: a shard with a replica that lags is split later
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3!', bytes: 300 MiB }]
-    finds: 'deferred: 314572800 bytes, above 268435456; not all of its replicas are up-to-date voters'
+    finds: 'deferred: 300.0 MiB, above 256.0 MiB; not all of its replicas are up-to-date voters'
   - name: a large shard is repaired before it is split
     stores: [up, up, up]
     shards: [{ replicas: '1 2', bytes: 300 MiB }]
