@@ -53,15 +53,36 @@
  * Not implemented: the case in which a merge brings two parts of a split batch into one shard while their
  * outcome is unknown.
  */
-export {
-  AdminClient,
-  type AdminOptions,
-  type CreateKeyspaceOptions,
-  type DrainOptions,
-  type KeyspaceLimitsOptions,
-  type OverrideSelection,
-} from './admin_client.js';
-export type { KeyspacePolicy, PolicyRange } from './keyspace_policy.js';
+export { AdminClient } from './admin_client.js';
+export type {
+  AdminOptions,
+  CreateKeyspaceOptions,
+  DrainOptions,
+  DryRun,
+  KeyspaceInput,
+  KeyspaceLimitsOptions,
+  OverrideSelection,
+  PolicyEntry,
+  PolicyOptions,
+  PolicyResult,
+  PolicyStatus,
+  ReplicaAddition,
+  ReplicaChange,
+  ReplicaMove,
+  ReplicaPlan,
+  ShardChange,
+} from './admin/options.js';
+export type {
+  AdminKey,
+  KeyspacePolicy,
+  LabelsInput,
+  PolicyInput,
+  PolicyRange,
+  RangeInput,
+  RangeKeys,
+  RulesInput,
+} from './keyspace_policy.js';
+export { PolicyState } from '../gen/skerry/v1/admin.js';
 export type {
   BatchWriteOptions,
   ConsistencyName,

@@ -1,7 +1,6 @@
-import type { PlacementPolicy, RangePolicies, RangePolicy } from '../gen/skerry/v1/admin.js';
+import type { LabelRule, PlacementPolicy, RangePolicies, RangePolicy } from '../gen/skerry/v1/admin.js';
 import { type RangeRules, readRangeRules, toRangePolicy } from '../model/range_policy.js';
-import { checkOptionNames, type KeyLike, toKeyBytes, validateWholeNumber } from './core/arguments.js';
-import { invalidArgument } from './errors.js';
+import type { KeyLike } from './core/arguments.js';
 import { KeyCodec, type KeyPart } from './kv/key_codec.js';
 
 /** The number and location of a keyspace's replicas. */
@@ -13,61 +12,64 @@ export interface KeyspacePolicy extends PlacementPolicy {
   readonly ranges?: readonly PolicyRange[] | undefined;
 }
 
-/**
- * A range of keys, with the fields of the policy that it replaces. It has either a prefix or the bounds
- * [start, end). A key is a string, a tuple, or the stored bytes of any key, which is how it is returned.
- */
-export interface PolicyRange extends RangeRules {
+/** A string, a tuple, or the stored bytes of any key, which is how it is returned. */
+export type AdminKey = KeyLike | readonly KeyPart[];
+
+/** A range has either a prefix or the bounds [start, end). */
+export interface RangeKeys {
   /** As in list(), a tuple selects only longer tuples. */
-  readonly prefix?: KeyLike | readonly KeyPart[] | undefined;
-  readonly start?: KeyLike | readonly KeyPart[] | undefined;
-  readonly end?: KeyLike | readonly KeyPart[] | undefined;
+  readonly prefix?: AdminKey | undefined;
+  readonly start?: AdminKey | undefined;
+  readonly end?: AdminKey | undefined;
 }
 
-const ruleNames = [
-  ...['voters', 'votersOn', 'spread', 'spreadOver', 'spreadWithin'],
-  ...['leaderOn', 'leaderFallbacks', 'neverLead', 'learners', 'locations'],
-];
-const rangeNames: ReadonlySet<string> = new Set(['prefix', 'start', 'end', ...ruleNames]);
-const policyNames: ReadonlySet<string> = new Set([...ruleNames, 'ranges']);
+/** A range of keys, with the fields of the policy that it replaces. */
+export interface PolicyRange extends RangeKeys, RangeRules {}
 
-/**
- * Rejects `range` for `ranges`, which would silently keep the old ranges. Other unknown fields are ignored,
- * because released programs may pass them.
- *
- * @throws SkerryError INVALID_ARGUMENT
- */
-export function checkPolicyNames(policy: KeyspacePolicy): void {
-  const similar = Object.entries({ ...policy }).filter(([name]) => /^ranges?$/i.test(name));
-  checkOptionNames(Object.fromEntries(similar), policyNames);
+/** Labels, such as `{ region: 'eu', disk: ['ssd', 'nvme'], zone: { not: 'c' } }`. */
+export type LabelsInput =
+  | Readonly<Record<string, string | readonly string[] | { readonly not: string | readonly string[] }>>
+  | readonly LabelRule[];
+
+/** Rules with the names of the policy file, or with those of KeyspacePolicy. */
+export interface RulesInput extends Pick<RangeRules, 'voters' | 'spreadOver' | 'spreadWithin' | 'leaderFallbacks'> {
+  readonly on?: LabelsInput | undefined;
+  readonly locations?: RulesInput['learners'] | RangeRules['locations'];
+  readonly spread?:
+    | string
+    | { readonly over?: string | readonly string[]; readonly at_least?: number; readonly atLeast?: number }
+    | undefined;
+  readonly leader?: LabelsInput | readonly LabelsInput[] | undefined;
+  readonly never_lead?: RulesInput['leader'];
+  readonly learners?: readonly { readonly count?: number; readonly on?: LabelsInput }[] | undefined;
+  readonly votersOn?: RulesInput['on'];
+  readonly leaderOn?: RulesInput['on'];
+  readonly neverLead?: RulesInput['leader'] | RangeRules['neverLead'];
 }
 
-/** @throws SkerryError INVALID_ARGUMENT */
+export interface RangeInput extends RangeKeys, RulesInput {}
+
+/** A policy as AdminClient accepts it. Only `voters` is required. */
+export interface PolicyInput extends RulesInput {
+  readonly voters: number;
+  readonly ranges?: readonly RangeInput[] | undefined;
+}
+
+export function encodeAdminKey(key: AdminKey, isPrefix = false): Buffer {
+  if (typeof key === 'string' || key instanceof Uint8Array) return Buffer.from(key);
+  return isPrefix ? KeyCodec.whole.encodePrefix(key) : KeyCodec.whole.encode(key);
+}
+
 export function encodeRanges(ranges: readonly PolicyRange[] | undefined): RangePolicies | undefined {
-  if (ranges === undefined) return undefined;
-  if (!isList(ranges))
-    throw invalidArgument('ranges', 'WRONG_TYPE', "ranges must be a list, such as [{ prefix: 'a/' }]");
-  return { ranges: ranges.map(encodeRange) };
+  return ranges && { ranges: ranges.map(encodeRange) };
 }
 
-function encodeRange(range: PolicyRange): RangePolicy {
-  checkOptionNames(range, rangeNames);
-  for (const name of ['voters', 'spreadOver'] as const) validateWholeNumber(range[name] ?? 0, name, 0, 2 ** 32 - 1);
-  checkLabelRules(range);
-  const encode = (field: 'prefix' | 'start' | 'end'): Buffer => {
-    const key = range[field] ?? '';
-    if (!isList(key)) return toKeyBytes(key, field);
-    return field === 'prefix' ? KeyCodec.whole.encodePrefix(key) : KeyCodec.whole.encode(key);
-  };
-  return toRangePolicy({ prefix: encode('prefix'), startKey: encode('start'), endKey: encode('end') }, range);
-}
-
-/** The encoder would take a string for a list of its characters, which no store has as a label. */
-function checkLabelRules({ votersOn, leaderOn, leaderFallbacks, neverLead, learners }: PolicyRange): void {
-  const selectors = [...(leaderFallbacks?.selectors ?? []), ...(neverLead?.selectors ?? []), ...(learners ?? [])];
-  const rules = [...(votersOn ?? []), ...(leaderOn ?? []), ...selectors.flatMap(({ on }) => on)];
-  if (rules.every(({ values }) => isList(values))) return;
-  throw invalidArgument('values', 'WRONG_TYPE', "a label rule needs a list, as in { key: 'zone', values: ['a'] }");
+export function encodeRange(range: PolicyRange): RangePolicy {
+  const { prefix = '', start = '', end = '' } = range;
+  return toRangePolicy(
+    { prefix: encodeAdminKey(prefix, true), startKey: encodeAdminKey(start), endKey: encodeAdminKey(end) },
+    range,
+  );
 }
 
 export function decodeRanges({ ranges }: RangePolicies): PolicyRange[] {
@@ -77,8 +79,4 @@ export function decodeRanges({ ranges }: RangePolicies): PolicyRange[] {
     ...(range.endKey.length > 0 && { end: Buffer.from(range.endKey) }),
     ...readRangeRules(range),
   }));
-}
-
-function isList(value: unknown): value is readonly unknown[] {
-  return Array.isArray(value);
 }

@@ -53,11 +53,11 @@ t.test('mistyped labels and arguments are rejected', async (t) => {
   await assertRejects(t, admin.createKeyspace('app', { policy }), { details: { reason: 'UNKNOWN_LABEL' } });
   await assertRejects(t, admin.setKeyspacePolicy('default', policy), { message: /no store has the label zones/ });
   const invalid = { code: 'INVALID_ARGUMENT' };
-  await assertRejects(t, admin.moveReplica({ shardId, from: 1, to: 2 } as never), {
+  await assertRejects(t, admin.moveReplica({ shardId, source: 1, to: 2 } as never), {
     ...invalid,
     message: /fromStoreId/,
   });
-  await assertRejects(t, admin.setKeyspacePolicy('default', { voters: 3 } as never), invalid);
+  await assertRejects(t, admin.setKeyspacePolicy('default', { voters: 'three' } as never), invalid);
   const { state } = await admin.drainStore(spare);
   t.equal((await admin.drainStore(spare, { leadersOnly: true })).state, state, 'the drain continues');
   // The results of util.parseArgs() have no prototype.

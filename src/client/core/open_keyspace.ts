@@ -1,7 +1,8 @@
 import { backoffMs } from '../../base/backoff.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
-import { AdminClient, type CreateKeyspaceOptions } from '../admin_client.js';
+import type { CreateKeyspaceOptions } from '../admin/options.js';
+import { AdminClient } from '../admin_client.js';
 import { nullOn } from '../errors.js';
 import { openDelays } from '../limits.js';
 import type { ConnectOptions } from './connect_options.js';

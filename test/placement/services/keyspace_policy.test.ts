@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { CreateKeyspaceRequest, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
-import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import type { CreateKeyspaceRequest } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 
 const policy: PlacementPolicy = {
@@ -52,7 +52,7 @@ t.test('a keyspace is placed according to its policy, and a dry run creates noth
   t.equal(created.error, undefined);
   t.equal(created.keyspace?.replicaCount, 3);
   const kept = await cluster.call(AdminService.getKeyspacePolicy, { keyspace: 'ks' });
-  t.strictSame(kept.policy, { ...policy, spreadWithin: undefined, leaderFallbacks: undefined, neverLead: undefined });
+  t.strictSame(kept.policy, PlacementPolicy.fromPartial(policy));
   const zoneOf = (storeId: number): string => must(stores[storeId - 1], 'a store').split(' ')[0] ?? '';
   for (const { shard, leaderStoreId } of cluster.world.shards.values()) {
     const zones = shard.replicas.map((r) => zoneOf(r.storeId)).sort();

@@ -1,0 +1,86 @@
+import { errorMessage } from '../../base/thrown.js';
+import { type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
+import { PlacementService } from '../../gen/skerry/v1/placement.js';
+import { findVersionLack, initialClusterVersion } from '../../model/cluster_version.js';
+import type { RpcMethod } from '../../net/rpc/channel.js';
+import { AdminChanges } from '../core/admin_changes.js';
+import type { PlacementConnection } from '../core/connections/cluster_options.js';
+import type { CallLimits, TypedReply } from '../core/connections/placement_members.js';
+import { invalidArgument, SkerryError } from '../errors.js';
+
+/** Sends the requests of an AdminClient, each with the time limits of its kind. */
+export class AdminCaller {
+  readonly connection: PlacementConnection;
+  readonly changes: AdminChanges;
+  readonly #waitMs: number;
+
+  constructor(connection: PlacementConnection, waitMs: number) {
+    this.connection = connection;
+    this.changes = new AdminChanges(connection);
+    this.#waitMs = waitMs;
+  }
+
+  limits(repeatable: boolean, wait: boolean): CallLimits {
+    const { runtime, timeoutMs } = this.connection;
+    const deadlineMs = runtime.nowMs() + (wait ? this.#waitMs : timeoutMs);
+    return wait ? { deadlineMs, repeatable, attemptMs: this.#waitMs } : { deadlineMs, repeatable };
+  }
+
+  /** Placement needs seconds to plan thousands of ranges, so one attempt may take the whole timeout. */
+  planningLimits(isDryRun: boolean): CallLimits {
+    return { ...this.limits(isDryRun, false), attemptMs: this.connection.timeoutMs };
+  }
+
+  /** Adds the cluster id. @throws SkerryError INVALID_ARGUMENT if the request cannot be encoded */
+  #complete<Request>(
+    method: RpcMethod<Request & { clusterId: number }, unknown>,
+    request: Request,
+  ): Request & { clusterId: number } {
+    const complete = { ...request, clusterId: this.connection.placement.clusterId };
+    try {
+      method.requestSerialize(complete);
+    } catch (error) {
+      const message = `the arguments do not have the fields and types of ${method.path}: ${errorMessage(error)}`;
+      throw invalidArgument('request', 'WRONG_TYPE', message);
+    }
+    return complete;
+  }
+
+  async call<Request, Reply extends TypedReply>(
+    method: RpcMethod<Request & { clusterId: number }, Reply>,
+    request: Request,
+    limits: CallLimits,
+  ): Promise<Reply> {
+    return this.connection.placement.members.call(method, this.#complete(method, request), limits);
+  }
+
+  read<Request, Reply extends TypedReply>(
+    method: RpcMethod<Request & { clusterId: number }, Reply>,
+    request: Request,
+  ): Promise<Reply> {
+    return this.call(method, request, this.limits(true, false));
+  }
+
+  async change<Request, Reply extends TypedReply>(
+    method: RpcMethod<Request & { clusterId: number }, Reply>,
+    request: Request,
+    limits = this.limits(false, false),
+  ): Promise<Reply> {
+    return this.changes.send(method, this.#complete(method, request), limits);
+  }
+
+  async operator<Request extends { wait: boolean }, Reply extends TypedReply & { operator?: Operator | undefined }>(
+    method: RpcMethod<Request & { clusterId: number }, Reply>,
+    request: Request,
+    wanted: OperatorState = OperatorState.SUCCESS,
+  ): Promise<Operator> {
+    return this.changes.runOperator(method, this.#complete(method, request), this.limits(false, request.wait), wanted);
+  }
+
+  async requireVersion(version: number, feature: string): Promise<void> {
+    const { clusterVersion = initialClusterVersion } = await this.read(PlacementService.getClusterInfo, {});
+    const message = findVersionLack(clusterVersion, version, feature);
+    if (message !== null)
+      throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'VERSION_TOO_LOW' } });
+  }
+}

@@ -1,0 +1,120 @@
+import type { GetPolicyStatusResponse, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
+import type { ClusterOptions } from '../core/connections/cluster_options.js';
+import type { AdminKey, KeyspacePolicy, PolicyInput } from '../keyspace_policy.js';
+
+/** The options and results of AdminClient. */
+
+export interface AdminOptions extends ClusterOptions {
+  /** The timeout of a call that waits for a change to complete (`wait: true`). Default: 10 minutes. */
+  readonly waitMs?: number | undefined;
+}
+
+export interface CreateKeyspaceOptions {
+  /** Pre-splits the keyspace at these keys. By default it starts with one shard and splits as it grows. */
+  readonly splitKeys?: readonly AdminKey[] | undefined;
+  /** Distributes keys evenly by hash instead of keeping them in order. */
+  readonly hash?: boolean | undefined;
+  /**
+   * True makes the keyspace ordered. False makes it a hash keyspace, unless it has split keys.
+   * @deprecated Keyspaces are ordered by default. Use `hash` for a hash keyspace.
+   */
+  readonly range?: boolean | undefined;
+  /** The number of shards of a hash keyspace. Implies `hash`. Default: 16. */
+  readonly shards?: number | undefined;
+  readonly replicas?: number | undefined;
+  /** The placement policy for the keyspace's replicas. Use it instead of `replicas`. */
+  readonly policy?: KeyspacePolicy | undefined;
+  /**
+   * The overrides of another keyspace, as a restore passes them on. Only their bounds and voters are used.
+   */
+  readonly overrides?: readonly ReplicaOverride[] | undefined;
+  /** If true, the call resolves only when every shard has a leader. */
+  readonly wait?: boolean | undefined;
+}
+
+/** Changes to the limits of a keyspace. An omitted limit stays as it is, and 0 removes a limit. */
+export interface KeyspaceLimitsOptions {
+  /**
+   * The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count.
+   */
+  readonly storageBytes?: number | undefined;
+  /** The rate limit over all clients and stores. A request counts once for each key that it names. */
+  readonly requestsPerSecond?: number | undefined;
+}
+
+export interface DrainOptions {
+  readonly cancel?: boolean | undefined;
+  readonly leadersOnly?: boolean | undefined;
+}
+
+/** Exactly one field must be set. */
+export interface OverrideSelection {
+  readonly overrideId?: number | undefined;
+  /** Selects the keys of this shard. An override remains for its other keys. */
+  readonly shardId?: number | undefined;
+  readonly all?: boolean | undefined;
+}
+
+/** Like CreateKeyspaceOptions, with the names of the policy file too. */
+export interface KeyspaceInput extends Omit<CreateKeyspaceOptions, 'policy'> {
+  /** The same as `replicas`. */
+  readonly voters?: number | undefined;
+  readonly policy?: PolicyInput | undefined;
+}
+
+/** Only checks a change, and describes it. */
+export interface DryRun {
+  readonly dryRun: true;
+}
+
+export interface ShardChange {
+  shardId: number;
+  /** If true, the call resolves only when the change is complete. */
+  wait?: boolean | undefined;
+}
+
+export interface ReplicaChange extends ShardChange {
+  storeId: number;
+  /** Allows a change that placement would undo at once. */
+  force?: boolean | undefined;
+}
+
+export interface ReplicaAddition extends ReplicaChange {
+  learner?: boolean | undefined;
+}
+
+export interface ReplicaMove extends Omit<ReplicaChange, 'storeId'> {
+  fromStoreId: number;
+  toStoreId: number;
+}
+
+export interface ReplicaPlan {
+  steps: string[];
+  warnings: string[];
+}
+
+export interface PolicyOptions {
+  /** If true, nothing is changed. */
+  readonly dryRun?: boolean | undefined;
+  /** The call fails with FAILED_PRECONDITION POLICY_CHANGED unless the policy has this revision. */
+  readonly expectedRevision?: string | undefined;
+  /** If true, the call continues as waitForPolicy(). */
+  readonly wait?: boolean | undefined;
+}
+
+export interface PolicyEntry {
+  readonly policy: KeyspacePolicy;
+  /** Identifies the content of the policy. It is empty if the placement leader is of 0.5.0 or earlier. */
+  readonly revision: string;
+}
+
+export interface PolicyResult {
+  /** The revision after the call, as in PolicyEntry. A dry run leaves it as it is. */
+  readonly revision: string;
+  /** The ranges and rules that are removed, changed or added. */
+  readonly differences: string[];
+  /** The splits and moves that follow, and the rules that cannot be met. */
+  readonly changes: string[];
+}
+
+export type PolicyStatus = Omit<GetPolicyStatusResponse, 'error' | 'more'>;

@@ -1,0 +1,243 @@
+import { profileMsMax } from '../../base/limits.js';
+import { ActivityOrder } from '../../gen/skerry/v1/activity.js';
+import { connectOptionNames } from '../core/connect_options.js';
+import { keyShape, prefixShape } from './key_shapes.js';
+import { policyFieldNames, policyShape, rangeShape } from './policy_shapes.js';
+import {
+  checkEach,
+  descend,
+  type Fields,
+  flag,
+  integer,
+  isRecord,
+  listOf,
+  oneOrMore,
+  optional,
+  record,
+  rejectType,
+  type Shape,
+  text,
+  uint32,
+  withDefault,
+} from './shapes.js';
+
+/** The parameters of each method of AdminClient, in their order. */
+
+/** The names that the command line has for fields. */
+const aliases = {
+  shard: 'shardId',
+  store: 'storeId',
+  from: 'fromStoreId',
+  to: 'toStoreId',
+  into: 'targetShardId',
+  at: 'splitKey',
+  id: 'overrideId',
+  plan: 'dryRun',
+  ifRevision: 'expectedRevision',
+  storage: 'storageBytes',
+  rate: 'requestsPerSecond',
+  sort: 'order',
+  slowest: 'slowestFirst',
+};
+const identifiers = ['shardId', 'storeId', 'fromStoreId', 'toStoreId', 'targetShardId', 'splitKey'];
+
+function strict(fields: Fields): Shape<unknown> {
+  return record(fields, { aliases });
+}
+
+function lenient(fields: Fields): Shape<unknown> {
+  return record(fields, { aliases, identifiers, isLenient: true });
+}
+
+/** A boolean parameter, which can also be passed by name, as in `{ wait: true }`. */
+function namedFlag(name: string): Shape<unknown> {
+  const options = record({ [name]: flag }, { isLenient: true });
+  return (value, at) => (isRecord(value) ? options(value, at)[name] : flag(value, at));
+}
+
+/** Options that have replaced a boolean parameter. */
+function flagOr(options: Shape<unknown>): Shape<unknown> {
+  return (value, at) => (isRecord(value) ? options : flag)(value, at);
+}
+
+const id = integer();
+const idOrAll = withDefault(id, 0);
+const textOrAll = withDefault(text, '');
+const limit = withDefault(uint32, 0);
+const unchecked: Shape<unknown> = (value) => value;
+const bytes: Shape<unknown> = (value, at) =>
+  value instanceof Uint8Array ? value : rejectType(value, at, 'a Uint8Array');
+const date: Shape<unknown> = (value, at) => {
+  // instanceof would reject a Date of another realm, as in Jest.
+  const isValid = Object.prototype.toString.call(value) === '[object Date]' && Number(value) >= 0;
+  return isValid ? value : rejectType(value, at, 'a valid Date');
+};
+
+const { UNSPECIFIED: requests, READS: reads, WRITES: writes, BYTES: size, CONTENTION: contention } = ActivityOrder;
+const orders = new Map<unknown, number>(Object.entries({ requests, reads, writes, bytes: size, contention }));
+const order: Shape<number> = (value, at) => orders.get(value) ?? uint32(value ?? requests, at);
+
+const settings: Shape<unknown> = (value, at) => {
+  if (!isRecord(value)) rejectType(value, at, "an object such as { 'pause.balancing': '30m' }");
+  checkEach(Object.entries(value), ([name, to]) => {
+    if (to === undefined || isRecord(to)) rejectType(to, descend(at, name), 'text, a number, a boolean or null');
+  });
+  return value;
+};
+
+const override = lenient({
+  overrideId: idOrAll,
+  startKey: withDefault(keyShape, ''),
+  endKey: withDefault(keyShape, ''),
+  voters: uint32,
+  learnerStoreIds: withDefault(listOf(id), []),
+});
+
+const keyspaceOptions = withDefault(
+  record(
+    {
+      replicas: optional(uint32),
+      policy: optional(policyShape),
+      splitKeys: optional(listOf(keyShape)),
+      hash: optional(flag),
+      range: optional(flag),
+      shards: optional(uint32),
+      overrides: optional(listOf(override)),
+      wait: flag,
+      dryRun: flag,
+    },
+    {
+      aliases: { plan: 'dryRun', voters: 'replicas', replicaCount: 'replicas' },
+      isLenient: true,
+      misplaced: Object.fromEntries(policyFieldNames.map((name) => [name, 'it belongs in the option policy'])),
+    },
+  ),
+  {},
+);
+
+const grant = lenient({ permission: uint32, keyspaceId: idOrAll, prefix: withDefault(prefixShape, '') });
+const accessValues = new Map<unknown, Shape<unknown>>(
+  Object.entries({
+    putRole: lenient({ name: text, grants: listOf(grant) }),
+    putUser: lenient({ name: text, roles: oneOrMore(text), number: idOrAll }),
+    putToken: lenient({ user: text, hash: bytes, tokenId: idOrAll, expiresAtMs: idOrAll, createdAtMs: idOrAll }),
+    deleteRole: text,
+    deleteUser: text,
+    deleteToken: id,
+    // A forgotten value must not turn authentication off.
+    require: ((value, at) =>
+      value === undefined ? rejectType(value, at, 'true or false') : flag(value, at)) satisfies Shape<boolean>,
+  }),
+);
+const accessChange: Shape<unknown> = (value, at) => {
+  const shape = accessValues.get(isRecord(value) ? value['$case'] : undefined);
+  if (shape === undefined)
+    rejectType(value, at, `{ $case, value }, with one of ${[...accessValues.keys()].join(', ')}`);
+  return lenient({ $case: text, value: shape })(value, at);
+};
+
+const force = optional(flag);
+const onStore = { shardId: id, storeId: id, wait: flag, force };
+const filter = { keyspace: textOrAll, storeId: idOrAll, shardId: idOrAll, limit };
+const policyOptions = withDefault(strict({ dryRun: flag, expectedRevision: optional(text), wait: flag }), {});
+
+/** Programs share one object between all clients. connectToPlacement() checks the other values. */
+export const connectSignature: Fields = {
+  options: lenient({
+    ...Object.fromEntries([...connectOptionNames, 'codec', 'waitMs'].map((name) => [name, unchecked])),
+    placement: optional(oneOrMore(text)),
+  }),
+};
+
+export const listShardsSignature: Fields = { keyspace: textOrAll, storeId: idOrAll };
+
+/** The methods that return a promise. */
+export const signatures = {
+  createKeyspace: { name: text, options: keyspaceOptions },
+  planKeyspace: { name: text, options: keyspaceOptions },
+  dropKeyspace: { name: text },
+  listKeyspaces: {},
+  setKeyspaceLimits: {
+    keyspace: text,
+    limits: strict({ storageBytes: optional(id), requestsPerSecond: optional(uint32) }),
+  },
+  getKeyspaceLimits: { keyspace: text },
+
+  setKeyspacePolicy: { keyspace: text, policy: policyShape, options: flagOr(policyOptions) },
+  applyKeyspacePolicy: { keyspace: text, policy: policyShape, options: policyOptions },
+  setKeyspaceRange: { keyspace: text, range: rangeShape, options: policyOptions },
+  removeKeyspaceRange: { keyspace: text, range: rangeShape, options: policyOptions },
+  getKeyspacePolicy: { keyspace: text },
+  getKeyspacePolicyEntry: { keyspace: text },
+  getPolicyStatus: { keyspace: text },
+  waitForPolicy: {
+    keyspace: text,
+    onStatus: optional((value, at) => (typeof value === 'function' ? value : rejectType(value, at, 'a function'))),
+  },
+  locateKey: { keyspace: text, key: keyShape },
+  listReplicaOverrides: { keyspace: text },
+  removeReplicaOverrides: { keyspace: text, selection: strict({ overrideId: idOrAll, shardId: idOrAll, all: flag }) },
+
+  getShard: { shardId: id },
+  verifyShard: { shardId: id },
+  whyShard: { shardId: id },
+  splitShard: {
+    request: record(
+      { shardId: id, splitKey: withDefault(keyShape, ''), wait: flag },
+      {
+        aliases: { ...aliases, key: 'splitKey' },
+        identifiers,
+        isLenient: true,
+        misplaced: { atHex: 'pass the bytes as splitKey' },
+      },
+    ),
+  },
+  mergeShards: { request: lenient({ shardId: id, targetShardId: id, wait: flag }) },
+  addReplica: { request: lenient({ ...onStore, learner: flag, dryRun: flag }) },
+  moveReplica: { request: lenient({ shardId: id, fromStoreId: id, toStoreId: id, wait: flag, force, dryRun: flag }) },
+  removeReplica: { request: lenient({ ...onStore, dryRun: flag }) },
+  promoteLearner: { request: lenient(onStore) },
+  transferLeader: { request: lenient(onStore) },
+  releaseShard: { request: lenient({ shardId: id, wait: flag }) },
+  planReplicaChange: {
+    change: strict({ shardId: id, addStoreId: idOrAll, removeStoreId: idOrAll, learner: flag, force }),
+  },
+  listOperators: { history: namedFlag('history'), shardId: idOrAll },
+  cancelOperator: { operatorId: id, wait: namedFlag('wait') },
+  waitOperator: { operatorId: integer(1) },
+
+  listStores: {},
+  drainStore: {
+    storeId: id,
+    options: flagOr(strict({ cancel: flag, leadersOnly: flag, dryRun: flag })),
+    leadersOnly: namedFlag('leadersOnly'),
+  },
+  planDrain: { storeId: id },
+  getDrain: { storeId: id },
+  removeStore: { storeId: id },
+  whyStore: { storeId: id },
+
+  clusterStatus: {},
+  getSettings: {},
+  setSettings: { changes: settings },
+  listSchedules: {},
+  listEvents: {
+    filter: withDefault(strict({ sinceMs: idOrAll, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }), {}),
+  },
+  getActivity: { request: withDefault(lenient({ ...filter, order }), {}) },
+  listSlowRequests: { request: withDefault(lenient({ ...filter, slowestFirst: flag }), {}) },
+  inspectServer: { address: text, profileMs: optional(integer(0, profileMsMax)) },
+  repairTime: { options: optional(lenient({ acceptClocks: flag })) },
+
+  accessRules: { options: optional(lenient({ tokenHashes: flag })) },
+  changeAccess: { change: accessChange },
+  setUser: { name: text, roles: oneOrMore(text) },
+  createToken: { user: text, expiresAt: optional(date) },
+
+  listMembers: {},
+  addMember: { address: text, wait: namedFlag('wait') },
+  removeMember: { memberId: id, wait: flagOr(lenient({ wait: flag, force: flag })), force: namedFlag('force') },
+  planRecovery: { deadStoreIds: listOf(id) },
+  applyRecovery: { deadStoreIds: listOf(id), planId: text, confirmation: text, wait: namedFlag('wait') },
+  recoveryStatus: {},
+} satisfies Record<string, Fields>;
