@@ -53,7 +53,7 @@ function checkServer(schema: ConfigObject, args: readonly string[]): void {
 function checkGrpcurl(args: readonly string[]): void {
   const { values, positionals } = parseArgs({
     args: args.filter((arg) => arg !== '-plaintext'),
-    options: { d: { type: 'string', default: '{}' } },
+    options: { d: { type: 'string', default: '{}' }, H: { type: 'string' } },
     allowPositionals: true,
   });
   const [service = '', name] = positionals[1]?.split('/') ?? [];
