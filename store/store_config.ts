@@ -5,6 +5,7 @@ import { cacheBytesMin } from '../src/storage/limits.js';
 import { engineSelectionSchema } from '../src/storage/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { processesMax } from './limits.js';
+import { measureMemory, parseMemoryShare } from './memory/available_memory.js';
 
 const hostPort = z
   .string()
@@ -13,6 +14,13 @@ const hostPort = z
 const integer = z.number().int();
 const bytes = integer.positive();
 const amount = integer.nonnegative();
+
+const bytesOrMemoryShare = z.preprocess((value, context) => {
+  if (typeof value !== 'string' || !value.endsWith('%')) return value;
+  const shareBytes = parseMemoryShare(value, measureMemory());
+  if (shareBytes === null) context.addIssue('a percentage must be above 0% and at most 100%');
+  return shareBytes;
+}, bytes);
 
 const isProcessCount = (text: string): boolean =>
   text === 'auto' || (/^[1-9]\d*$/.test(text) && Number(text) <= processesMax);
@@ -67,9 +75,11 @@ export const storeConfigSchema = z.object({
     .default('deno')
     .describe('keyspace that holds the Deno KV data; created if it does not exist'),
   ...serverSettings,
-  memoryBytes: bytes
+  memoryBytes: bytesOrMemoryShare
     .optional()
-    .describe("memory budget, in bytes; defaults to the container's limit, or else the machine's memory up to 4 GiB"),
+    .describe(
+      "memory budget, in bytes or as a percentage; defaults to the container's limit, or else the machine's memory up to 4 GiB",
+    ),
   capacityBytes: amount.default(0).describe('capacity reported to placement, in bytes; 0 uses the size of the disk'),
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)

@@ -25,7 +25,7 @@ import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { failedStartCloseMsMax } from './limits.js';
-import { chooseMemoryBytes, measureMemory } from './memory/available_memory.js';
+import { chooseMemoryBytes, describeExcessBudget, measureMemory } from './memory/available_memory.js';
 import { countReaderThreads, watchProcessMemory } from './memory/process_memory.js';
 import { createStoreMemory, type StoreMemory } from './memory/store_memory.js';
 import { StoreDirectory } from './store_directory.js';
@@ -254,7 +254,10 @@ export class StoreServer {
 
   #divideMemory(hasAccelerator: boolean): StoreMemory {
     const { config, logger, isEmbedded = false } = this.#options;
-    const memoryBytes = chooseMemoryBytes(config.memoryBytes, measureMemory());
+    const available = measureMemory();
+    const excess = describeExcessBudget(config.memoryBytes, available);
+    if (excess !== null) logger.warn({}, excess);
+    const memoryBytes = chooseMemoryBytes(config.memoryBytes, available);
     const memory = createStoreMemory(memoryBytes, config);
     const neededBytes = memory.total.bytesMax;
     if (neededBytes > memoryBytes) {

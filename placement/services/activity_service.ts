@@ -125,6 +125,7 @@ function describeStore(
     eventLoopLagP99Ms: summary?.lagMs ?? 0,
     cpuCores: summary?.cpuCores ?? 0,
     residentBytes: summary?.residentBytes ?? 0,
+    memoryBudgetBytes: activity.latest(storeId)?.memoryBudgetBytes,
   };
 }
 

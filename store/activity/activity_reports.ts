@@ -5,7 +5,7 @@ import { activityIntervalMsMin, hottestReportedMax, keyspacesReportedMax } from 
 import type { RequestMeter } from './request_meter.js';
 import type { RoundTrips } from './round_trips.js';
 
-interface ActivitySources extends Pick<StoreParts, 'runtime' | 'raftLog' | 'processUsage'> {
+interface ActivitySources extends Pick<StoreParts, 'runtime' | 'raftLog' | 'processUsage' | 'memory'> {
   readonly meter: RequestMeter;
   readonly roundTrips: Pick<RoundTrips, 'take'>;
   readonly changeLogs: () => ChangeLogUse[];
@@ -69,6 +69,7 @@ export class ActivityReports {
       syncUs: this.#syncUs(before, now),
       cpuUs: now.cpuUs - before.cpuUs,
       residentBytes: now.residentBytes,
+      memoryBudgetBytes: this.#sources.memory.total.bytesMax,
       uptimeMs: Math.round(now.atMs - this.#startedMs),
       changeLogs: changeLogs().slice(0, keyspacesReportedMax),
       delays: { engineReadUs: meter.engineReads.takeMeanUs(), peers: roundTrips.take() },

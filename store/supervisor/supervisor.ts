@@ -17,6 +17,7 @@ import { isNewDirectory } from '../store_directory.js';
 import { measureMachine } from './machine_resources.js';
 import { type PlannedProcess, planProcesses } from './process_plan.js';
 import { SupervisedStore } from './supervised_store.js';
+import { describeExcessBudget } from '../memory/available_memory.js';
 
 /** The variable that marks a supervised store. Its value is the store's index. */
 const indexVariable = 'SKERRY_SUPERVISED_INDEX';
@@ -63,7 +64,11 @@ export class Supervisor {
     requireName(loadServerTls(config, 'store', nodeRuntime(), logger), config.advertiseAddress ?? config.address);
     this.#own = own;
     this.#argv = argv;
-    this.#plans = planProcesses(config, own.explicitSettings, measureMachine());
+    const machine = measureMachine();
+    // Each store sees only its share of the budget.
+    const excess = describeExcessBudget(config.memoryBytes, machine);
+    if (excess !== null) logger.warn({}, excess);
+    this.#plans = planProcesses(config, own.explicitSettings, machine);
   }
 
   /** The fields of the first store, for tools that expect a single one, and the list of all that started. */

@@ -73,6 +73,7 @@ const storeLatencyColumns: readonly Column<StoreView>[] = [
   { title: 'LOOP LAG', value: (s) => formatMs(s.eventLoopLagP99Ms) },
   { title: 'CPU', value: (s) => `${Math.round(100 * s.cpuCores)}%` },
   { title: 'MEMORY', value: (s) => formatSize(s.residentBytes) },
+  { title: 'BUDGET', value: (s) => (s.memoryBudgetBytes === undefined ? '-' : formatSize(s.memoryBudgetBytes)) },
 ];
 
 const shardColumns: readonly Column<TopView['shards'][number]>[] = [
