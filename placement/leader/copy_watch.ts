@@ -170,7 +170,7 @@ export class CopyWatch {
     const countedBytes = counted.reduce((sum, { plan }) => sum + (view.status(plan.shardId)?.approximateBytes ?? 0), 0);
     if (queued.copies > counted.length)
       parts.push({ ...nothingToCopy, state: CopyState.WAITING, totalBytes: Math.max(0, queued.bytes - countedBytes) });
-    const sum = { ...sumCopies(parts), sinceUnixMs: tally?.sinceUnixMs };
+    const sum = { ...sumCopies(parts), sinceUnixMs: view.wasHealthKnown() ? tally?.sinceUnixMs : undefined };
     if (sum.state === CopyState.STALLED) return sum;
     // Unlike the rates of the running snapshots, this one includes the time between copies.
     return withRate(sum, tally?.rate.perSecond(this.#sampledAtMs, rateMeasureMs) ?? sum.bytesPerS);

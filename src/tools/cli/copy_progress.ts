@@ -32,36 +32,42 @@ export class CopyBar {
   #last: CopyProgress | undefined;
   /** The bytes that earlier placement leaders have counted, and that the current one leaves out. */
   #earlierBytes = 0;
+  #stateSinceMs = 0;
 
   /** Without `progress`, as from an older placement service, the line has only the note. */
   show(progress: CopyProgress | undefined, note = ''): void {
-    drawLiveLine(this.format(progress, note));
+    drawLiveLine(this.format(progress, note, process.stderr.columns || Infinity));
   }
 
   clear(): void {
     clearLiveLine();
   }
 
-  format(reported: CopyProgress | undefined, note = ''): string {
+  /** The note is left out if it does not fit beside the figures. */
+  format(reported: CopyProgress | undefined, note = '', columns = Infinity, nowMs = performance.now()): string {
+    if (reported?.state !== this.#last?.state) this.#stateSinceMs = nowMs;
     const progress = reported && this.#continueCount(reported);
     if (progress === undefined || progress.totalBytes === 0) return note;
     const { state, copiedBytes, totalBytes } = progress;
     // The total is an estimate until the data has arrived.
     const shareMax = state === CopyState.DONE || state === CopyState.INSTALLING ? 1 : 0.99;
-    const line = `${formatBar(Math.min(shareMax, copiedBytes / totalBytes))}, ${describeCopy(progress)}`;
-    return note === '' ? line : `${line}; ${note}`;
+    let line = `${formatBar(Math.min(shareMax, copiedBytes / totalBytes))}, ${describeCopy(progress)}`;
+    // No figure changes during an installation, which would look like a hang.
+    if (state === CopyState.INSTALLING && progress.remainingMs === undefined && nowMs > this.#stateSinceMs)
+      line += ` (${formatDuration(nowMs - this.#stateSinceMs)})`;
+    const withNote = `${line}; ${note}`;
+    return note !== '' && withNote.length < columns ? withNote : line;
   }
 
-  #continueCount(progress: CopyProgress): CopyProgress {
+  #continueCount(reported: CopyProgress): CopyProgress {
     const last = this.#last;
-    const isNewCount = last !== undefined && last.sinceUnixMs !== progress.sinceUnixMs;
-    const earlierBytes = this.#earlierBytes + (isNewCount ? Math.max(0, last.copiedBytes - progress.copiedBytes) : 0);
-    // A new leader begins its count once the shards have reported. Until then, its figures are incomplete.
-    if (progress.sinceUnixMs !== undefined) {
-      this.#last = progress;
-      this.#earlierBytes = earlierBytes;
+    if (last?.sinceUnixMs !== undefined && last.sinceUnixMs !== reported.sinceUnixMs) {
+      // A new leader begins its count once the shards have reported. Until then, its figures are incomplete.
+      if (reported.sinceUnixMs === undefined) return { ...last, state: reported.state, remainingMs: undefined };
+      this.#earlierBytes = Math.max(0, last.totalBytes - reported.totalBytes);
     }
-    const totalBytes = Math.max(progress.totalBytes + earlierBytes, isNewCount ? last.totalBytes : 0);
-    return { ...progress, copiedBytes: progress.copiedBytes + earlierBytes, totalBytes };
+    const copiedBytes = reported.copiedBytes + this.#earlierBytes;
+    this.#last = { ...reported, copiedBytes, totalBytes: reported.totalBytes + this.#earlierBytes };
+    return this.#last;
   }
 }

@@ -45,5 +45,7 @@ export async function withOperatorBar<T>(
 function describeStep({ steps, currentStep, progress }: Operator): string {
   const step = steps[currentStep];
   const isCopying = progress !== undefined && progress.totalBytes > 0 && progress.state !== CopyState.DONE;
-  return step === undefined || isCopying ? '' : `step ${currentStep + 1} of ${steps.length}: ${step}`;
+  return step === undefined || isCopying
+    ? ''
+    : `step ${currentStep + 1} of ${steps.length}: ${step.replace(/:.*/, '')}`;
 }

@@ -27,7 +27,7 @@ export const moves: View<'moves'> = {
               { title: 'Copied', cell: ({ progress }) => <Copied progress={progress} /> },
               { title: 'Leaders left', isNumber: true, cell: ({ leaders }) => count(leaders) },
               { title: 'Replicas left', isNumber: true, cell: ({ replicas }) => count(replicas) },
-              { title: 'Bytes left', isNumber: true, cell: ({ bytes: left }) => bytes(left) },
+              { title: 'Their size', isNumber: true, cell: ({ bytes: left }) => bytes(left) },
               {
                 title: 'Time left',
                 isNumber: true,

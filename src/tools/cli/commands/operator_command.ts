@@ -3,6 +3,7 @@ import { type Operator, OperatorState } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { type Column, enumName, printRows } from '../output.js';
 import { copyView, describeCopyView } from '../copy_progress.js';
+import { withOperatorBar } from '../operator_bar.js';
 
 export type OperatorView = ReturnType<typeof operatorView>;
 
@@ -65,7 +66,8 @@ export function operatorCommand(): Command {
     .description('wait until an operator has ended, and fail unless it has succeeded')
     .argument('<operator>', 'operator id', wholeNumber(1))
     .run(async (admin, operatorId: number) => {
-      await printRows([operatorView(await admin.waitOperator(operatorId))], operatorColumns);
+      const operator = await withOperatorBar(admin, { operatorId }, () => admin.waitOperator(operatorId));
+      await printRows([operatorView(operator)], operatorColumns);
     });
   return noun('operator', 'list, wait for and cancel operators', [list, history, wait, cancel]);
 }

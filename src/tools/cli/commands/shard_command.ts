@@ -10,7 +10,7 @@ import { withOperatorBar } from '../operator_bar.js';
 import { message, print, printOne, printRows } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { shardVerifyCommand } from './shard_verify.js';
-import { shardColumns, shardDetailColumns, shardView } from './shard_view.js';
+import { compareShards, shardColumns, shardDetailColumns, shardView } from './shard_view.js';
 import { whyCommand } from './why_command.js';
 
 const shardId = ['<shard>', 'shard id', wholeNumber(1)] as const;
@@ -82,14 +82,14 @@ function operatorCommand(
 
 function listCommand(): Command {
   return adminCommand('list')
-    .description('list shards')
+    .description('list shards by keyspace and key')
     .option('--keyspace <name>', 'only shards of this keyspace')
     .option('--store <store>', `only shards with a replica on this store: ${storeNameHelp}`, parseStoreName)
     .run(async (admin, flags: { keyspace?: string; store?: StoreName }) => {
       const storeId = await resolveStoreId(admin, flags.store);
       const shards = [];
       for await (const shard of admin.listShards(flags.keyspace, storeId)) shards.push(shardView(shard));
-      await printRows(shards, shardColumns);
+      await printRows(shards.sort(compareShards), shardColumns);
     });
 }
 

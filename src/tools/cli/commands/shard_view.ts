@@ -41,6 +41,12 @@ export function shardView(status: ShardStatus) {
   };
 }
 
+/** Orders shards by keyspace and then by key. Hexadecimal text sorts as its bytes do. */
+export function compareShards(a: ShardView, b: ShardView): number {
+  const [first, second] = a.keyspace === b.keyspace ? [a.startKey, b.startKey] : [a.keyspace, b.keyspace];
+  return Number(first > second) - Number(first < second);
+}
+
 export function rangeText(view: Pick<ShardView, 'partitioning' | 'startKey' | 'endKey'>): string {
   const span = { startKey: Buffer.from(view.startKey, 'hex'), endKey: Buffer.from(view.endKey, 'hex') };
   return formatSpan(span, view.partitioning === 'hash');

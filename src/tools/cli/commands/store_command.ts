@@ -13,6 +13,7 @@ import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '.
 import { storeInspectCommand } from './store_inspect.js';
 import { storeSalvageCommand } from './store_salvage.js';
 import { whyCommand } from './why_command.js';
+import { readThroughOutage } from '../outages.js';
 
 export type StoreView = ReturnType<typeof storeView>;
 
@@ -95,14 +96,14 @@ async function waitUntilDrained(admin: AdminClient, storeId: number, leadersOnly
   let reported = { left: '', why: '', atMs: performance.now() };
   for (let polls = 0; ; polls++) {
     if (polls > 0) await setTimeout(drainCheckMs);
-    const { leaders, replicas, progress } = await admin.getDrain(storeId);
+    const { leaders, replicas, progress } = await readThroughOutage(() => admin.getDrain(storeId));
     if (leaders === 0 && (leadersOnly || replicas === 0)) return;
     const left = `${plural(leaders, 'leader')}${leadersOnly ? '' : ` and ${plural(replicas, 'replica')}`} left`;
     const hasBytes = progress !== undefined && progress.totalBytes > 0;
     bar.show(progress, hasBytes ? plural(replicas, 'replica') : left);
     if (performance.now() - reported.atMs < drainReportMs) continue;
     const isMoving = left !== reported.left || progress?.state === CopyState.COPYING;
-    const decisions = isMoving ? [] : await admin.whyStore(storeId);
+    const decisions = isMoving ? [] : await readThroughOutage(() => admin.whyStore(storeId));
     const reasons = decisions.filter(({ wants, heldBy }) => wants !== '' && heldBy !== '').map(({ detail }) => detail);
     const why = [...new Set(reasons)].join('; ');
     if (!process.stderr.isTTY) message([left, why, hasBytes && describeCopy(progress)].filter(Boolean).join('; '));
