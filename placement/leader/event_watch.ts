@@ -4,6 +4,7 @@ import type { StateChanges } from '../state/state_changes.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { EventLog } from './event_log.js';
+import { describeLabelChange } from './label_changes.js';
 
 const stateTexts: Readonly<Partial<Record<StoreState, string>>> = {
   [StoreState.UP]: 'is up',
@@ -26,7 +27,7 @@ interface Request {
 export class EventWatch {
   readonly #view: ClusterView;
   readonly #log: EventLog;
-  readonly #stores = new Map<number, { readonly state: StoreState; readonly version: string }>();
+  readonly #stores = new Map<number, { readonly state: StoreState; readonly record: StoreRecord }>();
   readonly #unreachable = new Set<number>();
   readonly #keyspaces = new Map<number, string>();
   /** The requests whose commands are being proposed, in the order in which these will be applied. */
@@ -126,14 +127,16 @@ export class EventWatch {
     const { storeId, address, version } = store;
     const before = this.#stores.get(storeId);
     const state = this.#view.storeState(store);
-    if (before?.state === state && before.version === version) return;
+    if (before?.state === state && before.record === store) return;
     this.#remember(store);
     const add = (kind: 'store' | 'upgrade', text: string): void =>
       this.#log.add(kind, `store ${storeId} ${text}`, { storeIds: [storeId], user });
     if (before === undefined) add('store', `has joined at ${address}`);
     else if (before.state !== state) add('store', stateTexts[state] ?? 'has an unknown state');
-    if (before !== undefined && before.version !== version)
-      add('upgrade', `runs ${version} instead of ${before.version}`);
+    if (before === undefined) return;
+    if (before.record.version !== version) add('upgrade', `runs ${version} instead of ${before.record.version}`);
+    const labelChange = describeLabelChange(before.record, store);
+    if (labelChange !== null) this.#log.add('store', labelChange, { storeIds: [storeId] });
   }
 
   #checkLinks(storeId: number): void {
@@ -148,6 +151,6 @@ export class EventWatch {
   }
 
   #remember(store: StoreRecord): void {
-    this.#stores.set(store.storeId, { state: this.#view.storeState(store), version: store.version });
+    this.#stores.set(store.storeId, { state: this.#view.storeState(store), record: store });
   }
 }

@@ -26,6 +26,7 @@ import type { OperatorResponse } from './operator_waits.js';
 import type { LeaderContext } from './unary.js';
 import { dependsOnOneZone, findSpreadLabel } from '../view/failure_domains.js';
 import { voterStores } from './zone_warnings.js';
+import { lostVoterVersion } from '../../src/model/cluster_version.js';
 
 /**
  * Operators that administrators request.
@@ -311,6 +312,13 @@ export function moveReplica(ctx: LeaderContext, fromStoreId: number, toStoreId: 
   };
 }
 
+/** Whether the voter is dead, and the policy needs a replacement for it. */
+function isLostVoter({ work: { view } }: LeaderContext, shard: ShardRecord, { storeId, replicaId }: Replica): boolean {
+  if (view.state.clusterVersion.active < lostVoterVersion) return false;
+  const isDead = (view.isWarmedUp() && !view.isReachable(storeId)) || view.isQuarantined(replicaId);
+  return isDead && countVoters(shard) <= view.policyOf(shard).policyVoters;
+}
+
 export function removeReplica(ctx: LeaderContext, storeId: number): ChangeFor {
   return (shard) => {
     const replica = presentOn(ctx, shard, storeId);
@@ -321,7 +329,11 @@ export function removeReplica(ctx: LeaderContext, storeId: number): ChangeFor {
     return {
       kind: 'remove-replica',
       steps: removeSteps(ctx.work.view, shard, storeId, replica.replicaId, loads),
-      request: { ...(isVoter && { voters: countVoters(shard) - 1 }), removeLearnerOn: storeId },
+      request: {
+        ...(isVoter && { voters: countVoters(shard) - 1 }),
+        ...(isVoter && isLostVoter(ctx, shard, replica) && { lostVoter: true }),
+        removeLearnerOn: storeId,
+      },
     };
   };
 }

@@ -80,6 +80,7 @@ import { getOverrides, removeOverrides } from './override_service.js';
 import { checkOverrides, checkRanges } from './range_checks.js';
 import { requireClusterVersion } from './version_check.js';
 import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
+import { checkStoreRemoval } from './store_removal.js';
 
 /**
  * The service for administrators and tools. The leader serves most calls, because only it has store reports.
@@ -453,10 +454,7 @@ async function removeStore({ member, work, caller, commit }: ChangeContext<objec
     const message = 'not all stores have reported to this placement leader yet: try again in a few seconds';
     rejectPrecondition('NOT_KNOWN_YET', message);
   }
-  if (work.sessions.has(storeId)) {
-    const message = `store ${storeId} is connected: drain it (skerry store drain ${storeId}), then stop it`;
-    rejectPrecondition('STORE_CONNECTED', message);
-  }
+  checkStoreRemoval(work, storeId);
   await work.eventWatch.onBehalfOf(caller.author.user, [`store ${storeId}`], () =>
     commit({ kind: 'removeStore', storeId }, {}),
   );

@@ -23,6 +23,7 @@ import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
 import { findPolicyWarnings } from './policy_warnings.js';
 import { namePolicy } from '../planning/rules/shard_policy.js';
+import { findLabelWarnings } from '../leader/label_changes.js';
 
 /** The sums over all shards that the status needs. */
 interface ShardCounts {
@@ -107,6 +108,7 @@ function judgeHealth(
       : [
           ...findPauseWarnings(work),
           ...findSlowStoreWarnings(work),
+          ...findLabelWarnings(work.events, state, options.runtime.wallMs()),
           ...findZoneWarnings(work.view),
           ...findPolicyWarnings(work.view),
           ...findLimitWarnings(work),

@@ -89,14 +89,15 @@ export function shardStatusToWire(
   operator: Operator | undefined,
 ): WireShardStatus {
   const status = view.status(shard.shardId);
+  const load = view.measuredLoad(shard.shardId);
   return {
     route: buildRoute(shard, view.leaders),
     keyspace: view.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     progress: [...(status?.progress ?? [])],
     approximateBytes: status?.approximateBytes ?? 0,
     approximateKeys: status?.approximateKeys ?? 0,
-    readsPerS: status?.readsPerS ?? 0,
-    writesPerS: status?.writesPerS ?? 0,
+    readsPerS: load?.readsPerS ?? 0,
+    writesPerS: load?.writesPerS ?? 0,
     operator: operator === undefined ? undefined : operatorToWire(operator, view),
   };
 }

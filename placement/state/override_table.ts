@@ -29,11 +29,12 @@ export class OverrideTable extends RecordTable<OverrideRecord> {
 
   /** Like overlapping(), but without the keys outside the span. */
   within(span: KeyspaceSpan): OverrideSpan[] {
-    return this.overlapping(span.keyspaceId, span).map(({ start, end, voters, learnerStoreIds }) => ({
+    return this.overlapping(span.keyspaceId, span).map(({ start, end, voters, learnerStoreIds, lostVoter }) => ({
       start: start < span.start ? span.start : start,
       end: endsEarlier(span.end, end) ? span.end : end,
       voters,
       learnerStoreIds,
+      ...(lostVoter && { lostVoter }),
     }));
   }
 
@@ -48,10 +49,11 @@ export class OverrideTable extends RecordTable<OverrideRecord> {
     }
     if (rest !== undefined) parts.push({ ...rest, ...nothing });
     const { addLearnerOn, removeLearnerOn } = change;
-    return parts.map((part) => {
+    return parts.map(({ lostVoter = change.lostVoter, ...part }) => {
       const kept = part.learnerStoreIds.filter((id) => id !== removeLearnerOn && id !== addLearnerOn);
       const learnerStoreIds = addLearnerOn === undefined ? kept : [...kept, addLearnerOn].sort((a, b) => a - b);
-      return { ...part, voters: change.voters ?? part.voters, learnerStoreIds };
+      const voters = change.voters ?? part.voters;
+      return { ...part, voters, learnerStoreIds, ...(voters !== 0 && lostVoter && { lostVoter }) };
     });
   }
 
@@ -108,7 +110,8 @@ function joinEqual(spans: readonly OverrideSpan[]): OverrideSpan[] {
     const { start, end, voters, learnerStoreIds } = span;
     if (voters === 0 && learnerStoreIds.length === 0) continue;
     const last = joined.at(-1);
-    if (last?.end === start && last.voters === voters && last.learnerStoreIds.join() === learnerStoreIds.join())
+    const hasSameVoters = last?.voters === voters && last.lostVoter === span.lostVoter;
+    if (hasSameVoters && last.end === start && last.learnerStoreIds.join() === learnerStoreIds.join())
       joined[joined.length - 1] = { ...last, end };
     else joined.push(span);
   }

@@ -68,6 +68,8 @@ export interface ShardRecord extends Shard {
 export interface DesiredReplicas {
   /** 0 if the policy determines the number of voters. */
   readonly voters: number;
+  /** Set if `voters` is below the policy's number because a dead voter was removed, and not by choice. */
+  readonly lostVoter?: true;
   /** Stores that should have a learner. */
   readonly learnerStoreIds: readonly number[];
 }
@@ -86,6 +88,7 @@ export interface OverrideRecord extends OverrideSpan, KeyspaceSpan {
 /** What a manual change does to the desired replicas. The rest stays as it is. */
 export interface ReplicaRequest {
   readonly voters?: number;
+  readonly lostVoter?: true;
   readonly addLearnerOn?: number;
   readonly removeLearnerOn?: number;
 }

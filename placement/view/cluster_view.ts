@@ -370,6 +370,12 @@ export class ClusterView {
     return status === undefined ? 0 : status.readsPerS + status.writesPerS;
   }
 
+  /** What the shard's current leader has measured. Only scheduling counts the load of a former leader. */
+  measuredLoad(shardId: number): Pick<ShardStatus, 'readsPerS' | 'writesPerS'> | undefined {
+    if (this.findLiveLeader(shardId) === undefined) return undefined;
+    return this.#heldLoads.get(shardId)?.reported ?? this.#statuses.get(shardId);
+  }
+
   /** Whether the shard accounts for a large part of the load on its leader's store. */
   isHot(shardId: number): boolean {
     const work = this.shardOpsPerSecond(shardId);

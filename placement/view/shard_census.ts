@@ -291,8 +291,9 @@ export class ShardCensus {
     const isUnmet =
       (hasRanges || override !== undefined) && findUnmetRule(view.state, shard, policy, leaderStoreId) !== null;
     const spreadLabel = range === undefined ? totals.spreadLabel : this.#findSpreadLabel(rules);
+    const wanted = override?.lostVoter === true ? Math.max(rules.voters, policy.policyVoters) : rules.voters;
     // Before its split, a shard may have fewer voters than its first keys need without having lost any.
-    const required = boundary === undefined ? rules.voters : Math.min(rules.voters, voters.length);
+    const required = boundary === undefined ? wanted : Math.min(wanted, voters.length);
     return {
       totals,
       status,

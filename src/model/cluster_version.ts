@@ -120,6 +120,9 @@ export const policyEditVersion = 12;
 /** The first version in which placement records the results of administrative requests by their ids. */
 export const adminRequestVersion = 12;
 
+/** The first version in which an override records that the voter which it removed was dead. */
+export const lostVoterVersion = 12;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
