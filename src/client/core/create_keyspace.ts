@@ -7,7 +7,7 @@ import { keyspaceCheckMs } from '../limits.js';
 export interface KeyspaceCalls {
   /** Gets the keyspace's policy, as an existence check. It needs no permission beyond those for create(). */
   policy(): Promise<unknown>;
-  /** Sends the create request once, without retries. @throws SkerryError */
+  /** Sends the create request, which is applied at most once. @throws SkerryError */
   create(): Promise<Keyspace>;
   list(): Promise<readonly Keyspace[]>;
 }
@@ -25,6 +25,7 @@ export interface KeyspaceShape {
 /**
  * Creates a keyspace, even if the connection is lost while the placement service is creating its shards,
  * which may be thousands. The placement service continues on its own, and this function polls its progress.
+ * Only a cluster without request ids needs this, because create() otherwise retries until the deadline.
  *
  *     create ──response──▶ done
  *       │ interrupted, or not ready yet
