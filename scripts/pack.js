@@ -7,6 +7,7 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
+import { transformSync } from 'esbuild';
 import {
   compiledProductFiles,
   hasSource,
@@ -53,14 +54,18 @@ function readCompiled(file) {
 /** Reads a compiled file for the client package, which has no dependencies. */
 function readClean(file) {
   const text = readCompiled(file);
-  if (!file.startsWith('dist/src/gen/')) return text;
-  // The compiler indents by four spaces, and the deeply nested generated code is half of the package.
-  if (file.endsWith('.js')) return text.replace(/^(?: {4})+/gm, (indent) => '\t'.repeat(indent.length / 4));
+  if (!file.startsWith('dist/src/gen/') || file.endsWith('.js')) return text;
   // Remove the server-side declarations, which depend on the types of grpc-js.
   return text
     .replace(/^import [^;]*from '@grpc\/grpc-js';\n/m, '')
     .replace(/^import [^;]*from "@grpc\/grpc-js";\n/m, '')
     .replace(/^export interface \w+Server extends UntypedServiceImplementation \{[^]*?^\}\n/gm, '');
+}
+
+/** Generated code would be half of the client. It keeps its names, and short lines, for stack traces. */
+function compactGenerated(file, text) {
+  if (!file.startsWith('dist/src/gen/') || !file.endsWith('.js')) return text;
+  return transformSync(text, { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node20' }).code;
 }
 
 function write(directory, path, text) {
@@ -100,7 +105,10 @@ function makeClient(directory) {
       write(
         directory,
         file,
-        rewrite(readClean(file), (name) => (name === wire ? own : undefined)),
+        compactGenerated(
+          file,
+          rewrite(readClean(file), (name) => (name === wire ? own : undefined)),
+        ),
       );
     }
   }
