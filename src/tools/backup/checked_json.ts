@@ -4,7 +4,7 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 
 /** Manifests and archive segments are JSON files with a format number and a checksum. */
 
-export type JsonFormat = 3 | 4 | 5;
+export type JsonFormat = 3 | 4 | 5 | 6;
 
 export class UnknownFormatError extends Error {}
 
@@ -26,7 +26,7 @@ export async function readCheckedJson<T>(target: BackupTarget, name: string, sch
   if (bytes === null) return null;
   try {
     const { format, sha256, manifest } = fileSchema.parse(JSON.parse(bytes.toString('utf8')));
-    if (format < 3 || format > 5) throw new UnknownFormatError(`unknown format ${format}`);
+    if (format < 3 || format > 6) throw new UnknownFormatError(`unknown format ${format}`);
     if (hashJson(manifest) !== sha256) throw new Error('checksum mismatch');
     return schema.parse(manifest);
   } catch (error) {

@@ -1,4 +1,7 @@
 import { z } from 'zod';
+import { PlacementPolicy, RangePolicies } from '../../gen/skerry/v1/admin.js';
+import { hasSlotRules } from '../../model/placement_policy.js';
+import { readRangeRules } from '../../model/range_policy.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { readCheckedJson, writeCheckedJson } from './checked_json.js';
@@ -19,10 +22,11 @@ import { smallFilesInFlightMax } from './limits.js';
  *     format 3   entries only; the shards are separate snapshots
  *     format 4   adds the cut, its changes and the archive
  *     format 5   adds the ranges of policies
+ *     format 6   adds their locations and excluded label values
  *
  * A manifest is written in the lowest format that can hold it, so that a cluster that has not raised its
  * version can still go back to the earlier release with its backups. An earlier release would restore a
- * policy without its ranges, so it must reject format 5. Writing a backup needs no client, only chunk.ts and
+ * policy without the rules that it lacks, so it must reject formats 5 and 6. Writing a backup needs no client, only chunk.ts and
  * this file.
  */
 const base64 = z.base64();
@@ -190,8 +194,13 @@ export function writeManifest(
   isCheckpoint = false,
 ): Promise<void> {
   const has = (field: 'ranges' | 'consistent'): boolean => manifest.keyspaces.some((one) => one[field] !== undefined);
-  const format = has('ranges') ? 5 : has('consistent') ? 4 : 3;
+  const format = manifest.keyspaces.some(savesSlotRules) ? 6 : has('ranges') ? 5 : has('consistent') ? 4 : 3;
   return writeCheckedJson(target, manifestName(name, isCheckpoint), format, manifest);
+}
+
+function savesSlotRules({ policy, ranges = '' }: SavedKeyspace): boolean {
+  const ofRanges = RangePolicies.decode(Buffer.from(ranges, 'base64')).ranges.map(readRangeRules);
+  return [PlacementPolicy.decode(Buffer.from(policy, 'base64')), ...ofRanges].some(hasSlotRules);
 }
 
 export function removeManifest(target: BackupTarget, name: string, isCheckpoint = false): Promise<void> {

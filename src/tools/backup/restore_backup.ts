@@ -4,7 +4,6 @@ import { forEachBounded } from '../../client/core/bounded.js';
 import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type CreateKeyspaceOptions, SkerryError } from '../../client/index.js';
-import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { readChunk } from './chunk.js';
@@ -14,17 +13,13 @@ import { noProgress, readMarker, RestoreClaim, type RestoreMarker, type StoredMa
 import { type EntryOptions, listPlannedChunks, restoreEntries } from './restore_entries.js';
 import type { RestorePlan } from './restore_plan.js';
 import { hashShardsMax } from '../../base/limits.js';
-import { loadRanges } from './saved_ranges.js';
+import { choosePolicy, type PolicyWishes } from './restore_policy.js';
 
 /** Checks a restore, creates its keyspace, and continues one that was interrupted. */
 
-export interface RestoreOptions extends EntryOptions {
+export interface RestoreOptions extends EntryOptions, PolicyWishes {
   /** The name of the keyspace to create. */
   readonly name: string;
-  /** If true, restores the keyspace's placement policy, and not only its replica count. */
-  readonly policies: boolean;
-  /** Replaces the saved number of replicas. */
-  readonly replicas?: number | undefined;
   /** If false, the quota and the rate limit are not restored. */
   readonly limits?: boolean | undefined;
   readonly log: (text: string) => void;
@@ -90,10 +85,11 @@ export async function checkPlacement(
   options: RestoreOptions,
 ): Promise<void> {
   try {
-    await admin.planKeyspace(options.name, toCreateOptions(plan.keyspace, options));
+    await admin.planKeyspace(options.name, (await planCreation(admin, plan.keyspace, options)).creation);
   } catch (error) {
     if (!hasErrorCode(error, 'FAILED_PRECONDITION')) throw error;
-    const remedy = options.policies ? '; to restore it without its placement policy, omit --policies' : '';
+    const remedy =
+      options.policies === true ? '; to drop the rules that this cluster cannot meet, omit --policies' : '';
     const message = `keyspace ${options.name} cannot be created: ${error.message}${remedy}`;
     throw new SkerryError(error.code, message, { details: error.details, cause: error });
   }
@@ -114,30 +110,22 @@ export async function checkFiles(target: BackupTarget, plan: RestorePlan, option
 }
 
 /** The keyspace is pre-split as in the backup, so that all stores share the load from the start. */
-function toCreateOptions(keyspace: SavedKeyspace, options: RestoreOptions): CreateKeyspaceOptions {
-  const { isHash, replicas, shards } = keyspace;
+async function planCreation(
+  admin: BackupCluster['admin'],
+  keyspace: SavedKeyspace,
+  options: RestoreOptions,
+): Promise<{ creation: CreateKeyspaceOptions; loss: string | null }> {
+  const { isHash, shards } = keyspace;
   const { prefix = Buffer.alloc(0) } = options;
   const starts = shards.slice(1).map(({ start }) => Buffer.from(start, 'base64'));
   const inPrefix = starts.filter((key) => inRange(key, prefix, endOfPrefix(prefix)));
   // A keyspace can grow to more shards than it can be created with.
   const stride = Math.ceil(inPrefix.length / (hashShardsMax - 1));
-  return {
-    ...(options.policies ? toPolicyOptions(keyspace, options.replicas) : { replicas: options.replicas ?? replicas }),
-    ...(isHash ? { shards: shards.length } : { splitKeys: inPrefix.filter((_, at) => at % stride === 0) }),
-  };
-}
-
-/** A given number of replicas applies to all keys, so it also replaces those of ranges and overrides. */
-function toPolicyOptions(keyspace: SavedKeyspace, voters: number | undefined): CreateKeyspaceOptions {
-  const saved = PlacementPolicy.decode(Buffer.from(keyspace.policy, 'base64'));
-  const { ranges, overrides } = loadRanges(keyspace);
-  if (voters === undefined) return { policy: { ...saved, ranges }, overrides };
-  const resized = ranges.map(({ spreadOver, ...range }) => ({
-    ...range,
-    voters: undefined,
-    spreadOver: spreadOver && Math.min(spreadOver, voters),
-  }));
-  return { policy: { ...saved, voters, spreadOver: Math.min(saved.spreadOver, voters), ranges: resized } };
+  const layout = isHash ? { shards: shards.length } : { splitKeys: inPrefix.filter((_, at) => at % stride === 0) };
+  const { placement, loss } = await choosePolicy(keyspace, options, (tried) =>
+    admin.planKeyspace(options.name, { ...tried, ...layout }),
+  );
+  return { creation: { ...placement, ...layout }, loss };
 }
 
 /**
@@ -208,10 +196,10 @@ async function createKeyspace(
     Object.assign(claim.marker, replacement, { keyspaceId: 0 });
     await claim.flush();
   }
-  if (!options.policies && (plan.keyspace.ranges ?? plan.keyspace.overrides) !== undefined)
-    options.log(`the saved rules for ranges of ${name} are not restored, because --policies is not given`);
   try {
-    const created = await admin.createKeyspace(name, { ...toCreateOptions(plan.keyspace, options), wait: true });
+    const { creation, loss } = await planCreation(admin, plan.keyspace, options);
+    if (loss !== null) options.log(`warning: ${name} is restored without these rules of its policy: ${loss}`);
+    const created = await admin.createKeyspace(name, { ...creation, wait: true });
     claim.marker.keyspaceId = created.keyspaceId;
   } catch (error) {
     // The marker must not hide another user's data. An empty keyspace stays hidden.

@@ -217,5 +217,21 @@ t.test('ranges and overrides are restored with the policies, and their loss is r
   const lines: string[] = [];
   await restoreKeyspace(saved, target, plan, { ...plainRestore, name: 'plain', log: (line) => lines.push(line) });
   t.strictSame(await readRules('plain'), { ranges: undefined, overrides: [] });
-  assertMatch(t, lines, [/ranges of plain are not restored/]);
+  assertMatch(t, lines, [/plain is restored without .*: 3 voters for 1 range; 1 override \(--no-policies/]);
+  await restoreKeyspace(saved, target, plan, { ...plainRestore, name: 'kept', policies: undefined });
+  t.strictSame(await readRules('kept'), await readRules('default'), 'by default');
+});
+
+t.test('locations and exclusions are restored from a format that earlier releases reject', async (t) => {
+  const policy = parsePolicy('{ voters: 1, ranges: [{ prefix: a, locations: [{ on: { host: { not: gone } } }] }] }');
+  const { saved } = await clusterFor(t, { stores: 1, keyspace: { policy } });
+  const target = memoryTarget();
+  const backup = await createBackup(saved, target, fullBackup);
+  assertMatch(t, (await target.get(`backups/${backup.name}.json`))?.toString(), /^\{"format":6,/);
+  await restoreKeyspace(saved, target, planBackup(backup, 'default'), {
+    ...plainRestore,
+    name: 'copy',
+    policies: undefined,
+  });
+  t.strictSame((await saved.admin.getKeyspacePolicy('copy')).ranges, policy.ranges);
 });

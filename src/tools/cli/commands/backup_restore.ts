@@ -156,7 +156,8 @@ export function restoreCommand(): Command {
     .option('--as <name>', 'restore that keyspace under this name')
     .option('--at <time>', `restore the state at a time such as '2027-01-05 10:41', at a revision, or the "latest"`)
     .option('--prefix <prefix>', `only keys that begin with this string, or with a tuple such as '["order"]'`)
-    .option('--policies', 'also restore the placement policies of the keyspaces')
+    .option('--policies', 'fail instead of dropping the rules of a policy that this cluster cannot meet')
+    .option('--no-policies', 'do not restore the placement policies of the keyspaces')
     .option('--replicas <count>', 'number of replicas (default: as in the backup)', wholeNumber(1))
     .option('--no-limits', 'do not restore the quotas and rate limits of the keyspaces')
     .option('--no-verify', 'do not read and check all files before the first write')
@@ -172,7 +173,7 @@ export function restoreCommand(): Command {
       if (flags.metadata === true && metadata === undefined) throw notSaved('metadata');
       const metadataEntries =
         flags.metadata === true && metadata !== undefined ? await readChunk(target, metadata) : null;
-      const { replicas, limits, policies = false } = flags;
+      const { replicas, limits, policies } = flags;
       const common = { prefix, replicas, limits, policies, log: message, progress: (): void => undefined };
       const all = plans.map((plan) => ({ plan, options: { ...common, name: flags.as ?? plan.keyspace.name } }));
       const verify = async (restores: readonly KeyspaceRestore[]): Promise<void> => {

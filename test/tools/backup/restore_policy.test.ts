@@ -1,0 +1,37 @@
+import t from 'tap';
+import { encodeRanges } from '../../../src/client/keyspace_policy.js';
+import { PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
+import { choosePolicy, type PolicyWishes } from '../../../src/tools/backup/restore_policy.js';
+import { saveRanges } from '../../../src/tools/backup/saved_ranges.js';
+import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
+import { startWholeCluster } from '../../placement/support/whole_cluster.js';
+import { assertMatch } from '../../support/assertions.js';
+
+t.test('a restore keeps as much of the confinement as the cluster can meet, and names the rest', async (t) => {
+  const labels = ['eu', 'us', 'us'].map((region) => ({ region }));
+  const { admin } = await startWholeCluster(t, { stores: 3, placements: 1, labels });
+  const choose = async (rules: string, wishes: PolicyWishes = {}): Promise<string> => {
+    const policy = parsePolicy(`{ voters: 1, ${rules} }`);
+    const saved = {
+      ...{ name: 'k', isHash: false, replicas: 1, shards: [] },
+      policy: Buffer.from(PlacementPolicy.encode(policy).finish()).toString('base64'),
+      ...saveRanges(encodeRanges(policy.ranges)?.ranges ?? [], []),
+    };
+    const { placement, loss } = await admin((client) =>
+      choosePolicy(saved, wishes, (tried) => client.planKeyspace('k', tried)),
+    );
+    const regions =
+      placement.policy &&
+      [placement.policy, ...(placement.policy.ranges ?? [])].map((one) => one.votersOn?.[0]?.values);
+    return `${regions?.join() ?? 'no policy'}: ${loss ?? 'complete'}`;
+  };
+  const withRange = (region: string): string =>
+    `on: { region: eu }, ranges: [{ prefix: a, on: { region: ${region} } }]`;
+  t.equal(await choose(''), 'no policy: complete');
+  t.equal(await choose(withRange('us')), 'eu,us: complete');
+  assertMatch(t, await choose(`${withRange('us')}, leader: { zone: x }`), /^eu,us: leader on zone=x \(.+\)$/);
+  assertMatch(t, await choose(withRange('asia')), /^eu: voters on region=asia for 1 range \(.+\)$/);
+  assertMatch(t, await choose('on: { region: eu }', { replicas: 2 }), /^no policy: voters on region=eu \(.+\)$/);
+  assertMatch(t, await choose('on: { region: eu }', { policies: false }), /^no policy: voters on region=eu \(--no-pol/);
+  t.equal(await choose('on: { region: asia }', { policies: true }), 'asia: complete', 'its creation then fails');
+});
