@@ -8,6 +8,7 @@ import { locatePeer } from '../../src/model/mirror_state.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import { rowsShownMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../view/mirror_reports.js';
 import type { PageContext, PageQuery } from './page_query.js';
@@ -19,12 +20,12 @@ export function buildKeyspaceList(context: PageContext): KeyspaceList {
   return { keyspaces: rows.slice(0, rowsShownMax), keyspacesLeftOut: Math.max(0, rows.length - rowsShownMax) };
 }
 
-export function buildKeyspaceDetail(context: PageContext, { keyspace = '' }: PageQuery): KeyspaceDetail {
+export function* buildKeyspaceDetail(context: PageContext, { keyspace = '' }: PageQuery): Steps<KeyspaceDetail> {
   const record = context.member.state.keyspaces.findNamed(keyspace);
   const sum = (values: Float32Array): number => Math.round(values.reduce((a, b) => a + b, 0));
   return {
     keyspace: summarizer(context)(record),
-    ...buildPolicyRows(context.work, record),
+    ...(yield* buildPolicyRows(context.work, record)),
     samples: context.work.monitor.history.keys.all.flatMap(({ atWallMs, keyspaces }) => {
       const bands = keyspaces.get(record.keyspaceId);
       if (bands === undefined) return [];

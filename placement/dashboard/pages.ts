@@ -34,7 +34,7 @@ import { type PageContext, type PageQuery, parseIdParameter, selectSamples } fro
 type ViewPage = Exclude<Page, 'data'>;
 
 /** The pages that visit many shards, and are therefore built in steps. */
-type SteppedPage = 'store' | 'shard' | 'keys';
+type SteppedPage = 'store' | 'shard' | 'keys' | 'keyspace';
 
 /** The handlers of the other pages. They only read the leader's state and view. */
 const pages: {
@@ -43,7 +43,6 @@ const pages: {
   overview: buildOverview,
   stores: buildStoreList,
   keyspaces: buildKeyspaceList,
-  keyspace: buildKeyspaceDetail,
   hot: buildHotKeys,
   slow: buildSlowList,
   moves: buildMovesPage,
@@ -56,6 +55,7 @@ const pages: {
 export function* buildPage(context: PageContext, page: string, query: PageQuery): Steps<PageResponses[ViewPage]> {
   if (page === 'store') return yield* buildStoreDetail(context, query);
   if (page === 'shard') return yield* buildShardDetail(context, query);
+  if (page === 'keyspace') return yield* buildKeyspaceDetail(context, query);
   if (page === 'keys') return yield* buildKeyMap(context.work.monitor, query);
   if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
   return pages[page as keyof typeof pages](context, query);

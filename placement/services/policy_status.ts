@@ -168,6 +168,7 @@ export function* getPolicyStatus(
     shards,
     unmetShards: unmet,
     blockedShards: blocked,
+    progress: work.monitor.copies.ofPolicy(keyspace.keyspaceId),
     ranges: selected.slice(offset, offset + rangesPerPage).map((range) => survey.describe(range, withSizes)),
     more: selected.length > offset + rangesPerPage,
   };

@@ -229,6 +229,8 @@ export interface PolicyRow {
   readonly keys: string;
   readonly rules: string;
   readonly state: 'met' | 'pending' | 'blocked' | 'manual';
+  /** Absent for an override, and until the range has shards of its own. */
+  readonly size?: { readonly bytes: number; readonly keys: number };
   readonly detail: string;
 }
 

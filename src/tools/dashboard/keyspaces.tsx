@@ -65,6 +65,7 @@ export const keyspace: View<'keyspace'> = {
             columns={[
               { title: 'Keys', cell: ({ keys }) => keys },
               { title: 'Rules', cell: ({ rules }) => rules },
+              { title: 'Size', cell: ({ size }) => (size ? `${bytes(size.bytes)}, ${plural(size.keys, 'key')}` : '') },
               { title: 'State', cell: showPolicyState },
               { title: 'Detail', cell: ({ detail }) => detail },
             ]}

@@ -1,6 +1,4 @@
-import { readFile } from 'node:fs/promises';
 import { Command } from 'commander';
-import type { KeyspacePolicy } from '../../../client/index.js';
 import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
@@ -11,6 +9,8 @@ import { historyCommand } from './history_command.js';
 import { limitsCommand } from './limits_command.js';
 import { describeMirror, mirrorView } from './mirror_view.js';
 import { overridesCommand } from './overrides_command.js';
+import { locateCommand } from './locate_command.js';
+import { planOption, policyCommand, rangeCommand, readPolicy } from './policy_command.js';
 
 function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   return {
@@ -46,7 +46,7 @@ interface CreateFlags {
   readonly splitKey: string[];
   readonly replicas?: number;
   readonly policy?: string;
-  readonly plan?: boolean;
+  readonly dryRun?: boolean;
   readonly wait: boolean;
 }
 
@@ -65,7 +65,8 @@ export function keyspaceCommand(): Command {
     )
     .option('--replicas <count>', 'replicas of each shard (default 3)', wholeNumber(1))
     .option('--policy <path>', 'YAML file with the placement policy (see keyspace policy)')
-    .option('--plan', 'create nothing; show which stores would get its shards')
+    .option('--dry-run', 'create nothing; show which stores would get its shards')
+    .addOption(planOption())
     .option('--no-wait', 'do not wait until every shard has a leader')
     .run(async (admin, name: string, flags: CreateFlags) => {
       const options = {
@@ -77,7 +78,7 @@ export function keyspaceCommand(): Command {
         policy: flags.policy === undefined ? undefined : await readPolicy(flags.policy),
         wait: flags.wait,
       };
-      if (flags.plan === true) {
+      if (flags.dryRun === true) {
         const changes = await admin.planKeyspace(name, options);
         await print({ plan: true, changes }, `${changes.join('\n')}\n`);
         message('nothing was created');
@@ -110,51 +111,16 @@ export function keyspaceCommand(): Command {
         await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], columns);
       });
     });
-  const verbs = [create, drop, list, policyCommand(), overridesCommand(), historyCommand(), limitsCommand()];
+  const verbs = [
+    create,
+    drop,
+    list,
+    locateCommand(),
+    policyCommand(),
+    rangeCommand(),
+    overridesCommand(),
+    historyCommand(),
+    limitsCommand(),
+  ];
   return noun('keyspace', 'create, list and drop keyspaces, and set their policies, history and limits', verbs);
-}
-
-function policyCommand(): Command {
-  const set = adminCommand('set')
-    .description("set a keyspace's policy from a YAML file")
-    .argument('<keyspace>')
-    .requiredOption('--file <path>', 'the policy')
-    .option('--plan', 'change nothing; show what would change')
-    .run(async (admin, keyspace: string, flags: { file: string; plan?: boolean }) => {
-      const plan = flags.plan ?? false;
-      // The file is the whole policy, so one without ranges removes them.
-      const policy = { ranges: [], ...(await readPolicy(flags.file)) };
-      const changes = await admin.setKeyspacePolicy(keyspace, policy, plan);
-      await print({ plan, changes }, changes.length === 0 ? 'nothing to change\n' : `${changes.join('\n')}\n`);
-      message(plan ? 'nothing was changed' : `the policy of ${keyspace} is now in effect`);
-    });
-  const get = adminCommand('get')
-    .description("show a keyspace's policy")
-    .argument('<keyspace>')
-    .run(async (admin, keyspace: string) => {
-      // The schema and YAML libraries are slow to load, and only the policy commands need them.
-      const { policyView } = await import('../placement_policy.js');
-      const { stringify } = await import('yaml');
-      const view = policyView(await admin.getKeyspacePolicy(keyspace));
-      await print(view, stringify(view));
-    });
-  return noun('policy', 'manage the number and placement of the replicas of a keyspace', [set, get]);
-}
-
-/** @throws CommandError with a line per problem */
-async function readPolicy(path: string): Promise<KeyspacePolicy> {
-  const { PolicyError, parsePolicy } = await import('../placement_policy.js');
-  const { decodeYaml } = await import('../../../base/config/yaml_text.js');
-  let text: string;
-  try {
-    text = decodeYaml(await readFile(path));
-  } catch (error) {
-    throw new CommandError(exitCodes.usage, `cannot read ${path}: ${(error as Error).message}`);
-  }
-  try {
-    return parsePolicy(text);
-  } catch (error) {
-    if (!(error instanceof PolicyError)) throw error;
-    throw new CommandError(exitCodes.usage, `${path}: ${error.message}`);
-  }
 }

@@ -1,0 +1,97 @@
+import type { Command } from 'commander';
+import { formatSize } from '../../../base/format_size.js';
+import { plural } from '../../../base/plural.js';
+import { type AdminClient, type PolicyStatus, SkerryError } from '../../../client/index.js';
+import { CopyState, PolicyState, type RangeStatus } from '../../../gen/skerry/v1/admin.js';
+import { adminCommand } from '../command_context.js';
+import { CopyBar, copyView, describeCopy } from '../copy_progress.js';
+import { type Column, enumName, message, print, table } from '../output.js';
+
+/** Shows whether a policy is in effect, and waits for that. */
+
+function rangeView({ state, approximateBytes, approximateKeys, ...range }: RangeStatus) {
+  return {
+    ...range,
+    state: enumName(PolicyState, state),
+    approximateBytes: approximateBytes ?? null,
+    approximateKeys: approximateKeys ?? null,
+  };
+}
+
+const columns: readonly Column<ReturnType<typeof rangeView>>[] = [
+  { title: 'RANGE', value: (r) => r.name },
+  { title: 'STATE', value: (r) => r.state },
+  { title: 'SHARDS', value: (r) => r.shards },
+  { title: 'KEYS', value: (r) => r.approximateKeys ?? '-' },
+  { title: 'SIZE', value: (r) => (r.approximateBytes === null ? '-' : formatSize(r.approximateBytes)) },
+  { title: 'RULES', value: (r) => r.rules },
+];
+
+export function statusCommand(): Command {
+  return adminCommand('status')
+    .description("show whether a keyspace's policy is in effect, and the size of each range")
+    .argument('<keyspace>')
+    .option('--wait', 'first wait until the policy is in effect, and fail if it cannot be met')
+    .run(async (admin, keyspace: string, flags: { wait?: boolean }) => {
+      if (flags.wait === true) await followPolicy(admin, keyspace);
+      const status = await admin.getPolicyStatus(keyspace);
+      const { revision, state, shards, unmetShards, blockedShards, progress } = status;
+      const ranges = status.ranges.map(rangeView);
+      const notes = ranges.filter(({ detail }) => detail !== '').map(({ name, detail }) => `${name}: ${detail}\n`);
+      const isCopying = state !== PolicyState.MET && progress !== undefined && progress.state !== CopyState.DONE;
+      if (isCopying) notes.push(`copied: ${describeCopy(progress)}\n`);
+      await print(
+        {
+          revision,
+          state: enumName(PolicyState, state),
+          shards,
+          unmetShards,
+          blockedShards,
+          progress: copyView(progress),
+          ranges,
+        },
+        `${table(ranges, columns)}${notes.join('')}the policy of ${keyspace} ${describeState(status)}\n`,
+      );
+    });
+}
+
+function describeState({ state, shards, unmetShards, blockedShards, progress }: PolicyStatus): string {
+  if (state === PolicyState.MET) return 'is in effect';
+  if (state === PolicyState.BLOCKED)
+    return `cannot be met at present (${blockedShards} of ${plural(shards, 'shard')} blocked)`;
+  const pause = progress?.state === CopyState.PAUSED ? '; pause.policy_moves is set' : '';
+  return `is not met yet (${unmetShards} of ${plural(shards, 'shard')} left${pause})`;
+}
+
+/** Says what has become of a policy that was just set, and returns whether it is known to be in effect. */
+export async function reportEffect(admin: AdminClient, keyspace: string): Promise<boolean> {
+  const subject = `the policy of ${keyspace}`;
+  let status: PolicyStatus;
+  try {
+    status = await admin.getPolicyStatus(keyspace);
+  } catch (error) {
+    // The change was made, so the command must not fail.
+    if (!(error instanceof SkerryError)) throw error;
+    message(`${subject} was set, but whether it is met is unknown: ${error.message}`);
+    return false;
+  }
+  const isMet = status.state === PolicyState.MET;
+  if (isMet) message(`${subject} is now in effect`);
+  else message(`${subject} was set, but ${describeState(status)}: see skerry keyspace policy status ${keyspace}`);
+  return isMet;
+}
+
+/** Waits until the policy is in effect, with a progress bar on a terminal. */
+export async function followPolicy(admin: AdminClient, keyspace: string): Promise<void> {
+  const bar = new CopyBar();
+  try {
+    await admin.waitForPolicy(keyspace, ({ progress, unmetShards, blockedShards }) => {
+      bar.show(
+        progress,
+        `${plural(unmetShards, 'shard')} left${blockedShards > 0 ? `, ${blockedShards} blocked` : ''}`,
+      );
+    });
+  } finally {
+    bar.clear();
+  }
+}
