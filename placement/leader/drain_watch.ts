@@ -52,11 +52,13 @@ export class DrainWatch {
     }
   }
 
-  /** Returns null if the store is neither being drained nor in maintenance. */
+  /** Returns null if the store is neither draining, drained nor in maintenance. */
   progress(storeId: number): DrainProgress | null {
     const { state, nowMs } = this.#view;
     const storeState = state.stores.get(storeId)?.state;
-    if (storeState !== 'draining' && storeState !== 'maintenance') return null;
+    // A store that is down becomes a tombstone when its drain ends, and a caller may be waiting for that end.
+    const isDrained = storeState === 'tombstone' && state.shards.idsOn(storeId).size === 0;
+    if (storeState !== 'draining' && storeState !== 'maintenance' && !isDrained) return null;
     const left = this.#measureLoad(storeId);
     const toMove = storeState === 'maintenance' ? { ...left, replicas: 0, bytes: 0 } : left;
     const isDone = toMove.leaders === 0 && toMove.replicas === 0;

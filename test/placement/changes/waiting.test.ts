@@ -89,3 +89,14 @@ t.test('a merge names the store that is down', async (t) => {
   await assertRejects(t, merge(), { message, details: { reason: 'OPERATOR_TIMEOUT' } });
   await assertRejects(t, merge(), { message, details: { reason: 'STORE_NOT_UP' } });
 });
+
+t.test('the drain of a lost store is reported as complete after the store has become a tombstone', async (t) => {
+  const { cluster, clock, admin } = await setUp();
+  const lost = await cluster.addStore('lost');
+  lost.disconnect();
+  await clock.resolve(admin.drainStore(lost.storeId));
+  const { state } = cluster.group.memberOf(cluster.group.leader);
+  await cluster.until('the store is a tombstone', () => state.wasRemoved(lost.storeId));
+  const { leaders, replicas } = await clock.resolve(admin.getDrain(lost.storeId));
+  t.strictSame([leaders, replicas], [0, 0]);
+});
