@@ -2,7 +2,7 @@ import { plural } from '../../src/base/plural.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { rejectPrecondition } from '../typed_failure.js';
 
-/** Rejects the removal of a store that is connected or still being drained, and names the steps that are left. */
+/** Rejects the removal of a store that is connected or still being drained, and names the next steps. */
 export function checkStoreRemoval({ view: { state }, sessions }: LeaderWork, storeId: number): void {
   const replicas = state.shards.idsOn(storeId).size;
   const isDraining = state.stores.get(storeId)?.state === 'draining';

@@ -93,6 +93,11 @@ t.test('the moves of a policy wait while they are paused, and then add up', asyn
     [],
   );
   t.ok(isNear(seen.at(-1)?.copiedBytes, 4 * shardBytes, 0.01));
+  // Operators that are still promoting their learners would count towards the next policy.
+  await cluster.until(
+    () => cluster.admin.listOperators(),
+    ({ length }) => length === 0,
+  );
   await cluster.setVoters(3);
   assertMatch(t, await cluster.run(cluster.policyProgress()), { state: CopyState.DONE, totalBytes: 0 });
 });

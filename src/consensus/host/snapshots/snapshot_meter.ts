@@ -5,7 +5,7 @@ const rateWindowMs = 5_000;
 const rateMeasureMs = 400;
 /** A snapshot has stalled after this many milliseconds without an acknowledgement. */
 const stallMs = 5_000;
-/** A low rate limit spaces the chunks further apart, so the silence must also last this many of their gaps. */
+/** A low rate limit spaces the chunks further apart, so the silence must also last this many gaps. */
 const stallGaps = 3;
 
 export interface SnapshotStatus {
