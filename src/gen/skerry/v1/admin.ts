@@ -834,8 +834,6 @@ export interface GetKeyspacePolicyResponse {
   policy: PlacementPolicy | undefined;
   /** In the order of their keys, and a wider range before those within it. Absent if there are none. */
   ranges?: RangePolicies | undefined;
-  /** The copies that the policy needs. */
-  progress?: CopyProgress | undefined;
   /** Identifies the content of the policy and its ranges. Revisions have no order. */
   revision?: string | undefined;
 }
@@ -7790,7 +7788,7 @@ export const GetKeyspacePolicyRequest: MessageFns<GetKeyspacePolicyRequest> = {
 };
 
 function createBaseGetKeyspacePolicyResponse(): GetKeyspacePolicyResponse {
-  return { error: undefined, policy: undefined, ranges: undefined, progress: undefined, revision: undefined };
+  return { error: undefined, policy: undefined, ranges: undefined, revision: undefined };
 }
 
 export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = {
@@ -7803,9 +7801,6 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
     }
     if (message.ranges !== undefined) {
       RangePolicies.encode(message.ranges, writer.uint32(26).fork()).join();
-    }
-    if (message.progress !== undefined) {
-      CopyProgress.encode(message.progress, writer.uint32(162).fork()).join();
     }
     if (message.revision !== undefined) {
       writer.uint32(34).string(message.revision);
@@ -7850,14 +7845,6 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
             message.ranges = RangePolicies.decode(reader, reader.uint32());
             continue;
           }
-          case 20: {
-            if (tag !== 162) {
-              break;
-            }
-
-            message.progress = CopyProgress.decode(reader, reader.uint32());
-            continue;
-          }
           case 4: {
             if (tag !== 34) {
               break;
@@ -7888,8 +7875,6 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
       object.policy !== undefined && object.policy !== null ? PlacementPolicy.fromPartial(object.policy) : undefined;
     message.ranges =
       object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
-    message.progress =
-      object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
     message.revision = object.revision ?? undefined;
     return message;
   },
