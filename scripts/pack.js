@@ -62,10 +62,18 @@ function readClean(file) {
     .replace(/^export interface \w+Server extends UntypedServiceImplementation \{[^]*?^\}\n/gm, '');
 }
 
-/** Generated code would be half of the client. It keeps its names, and short lines, for stack traces. */
-function compactGenerated(file, text) {
-  if (!file.startsWith('dist/src/gen/') || !file.endsWith('.js')) return text;
-  return transformSync(text, { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node20' }).code;
+/**
+ * Generated code would be half of the client, so it keeps only its names, and short lines, for stack traces.
+ * All other files stay readable, and are indented with tabs instead of the compiler's four spaces.
+ */
+function compact(file, text) {
+  const minify = (code) =>
+    transformSync(code, { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node20' }).code;
+  const tabbed = text.replace(/^(?: {4})+/gm, (indent) => '\t'.repeat(indent.length / 4));
+  if (file.endsWith('.d.ts')) return tabbed;
+  if (file.startsWith('dist/src/gen/')) return minify(text);
+  // Spaces within a template literal are data.
+  return minify(tabbed) === minify(text) ? tabbed : text;
 }
 
 function write(directory, path, text) {
@@ -105,7 +113,7 @@ function makeClient(directory) {
       write(
         directory,
         file,
-        compactGenerated(
+        compact(
           file,
           rewrite(readClean(file), (name) => (name === wire ? own : undefined)),
         ),

@@ -106,7 +106,7 @@ export function describeDifferences(
     const lines = all.slice(0, listedMax).map(({ range, before, after }) => {
       const subject = range === undefined ? "the keyspace's rules" : name(range);
       const [from, to] = [summarizeRules(before), summarizeRules(after)];
-      return `${kind} ${subject}: ${from === to ? `still ${to}` : `${from} -> ${to}`}`;
+      return `${kind} ${subject}: ${digestRules(before) === digestRules(after) ? `still ${to}` : `${from} -> ${to}`}`;
     });
     return all.length > listedMax ? [...lines, `${kind} ${plural(all.length - listedMax, 'more range')}`] : lines;
   });

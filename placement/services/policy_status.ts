@@ -130,6 +130,8 @@ function judgeShard({ view, planner: { blocked } }: LeaderWork, shard: ShardReco
   const { shardId } = shard;
   const problem = describeUnmet(view, shardId)?.problem ?? findUnfinishedMove(view, shard);
   if (problem === null) return met;
+  if (blocked.get(shardId)?.blocker.kind === 'paused')
+    return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}; its move is paused` };
   const stuck = blocked.stuck.has(shardId) ? blocked.get(shardId) : undefined;
   if (stuck === undefined) return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}` };
   const cause = describeBlockingReason(stuck.blocker, view.nowMs);

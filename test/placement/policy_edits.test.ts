@@ -81,7 +81,12 @@ t.test('the result, the status, the lookup and the event follow a range', async 
     t.not(state, PolicyState.MET);
     t.equal(ranges[0]?.approximateKeys, undefined, 'the size is unknown before the split');
     t.equal((await client.locateKey(name, 'acme/1')).rules, '1 voter on region=eu');
-    await client.setSettings({ 'pause.splits': null });
+    await client.setSettings({ 'pause.splits': null, 'pause.policy_moves': true });
+  });
+  await clock.advance(3000);
+  await admin(async (client) => {
+    assertMatch(t, (await client.getPolicyStatus(name)).ranges[0], { state: PolicyState.PENDING, detail: /paused/ });
+    await client.setSettings({ 'pause.policy_moves': null });
     const { changes } = await client.setKeyspaceRange(name, { prefix: 'globex/*', on: eu }, { wait: true });
     assertMatch(t, changes.join(), /is not a wildcard/);
     const found = await client.locateKey(name, 'acme/1');

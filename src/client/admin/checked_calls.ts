@@ -34,6 +34,7 @@ export function checkCalls<Name extends string>(
     prototype[name] = async function (this: unknown, ...args: unknown[]) {
       return (await Reflect.apply(method, this, checkArguments(name, signatures[name], args))) as unknown;
     };
+    Object.defineProperty(prototype[name], 'name', { value: name });
   }
 }
 

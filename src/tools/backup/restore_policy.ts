@@ -72,7 +72,7 @@ function listConfinements({ voters, votersOn, ranges = [] }: KeyspacePolicy): Pl
   return [{ policy: { ...policy, ranges: confined } }, { policy }];
 }
 
-/** Names all rules but the keyspace's number of voters. Ranges are counted, because their keys may be secret. */
+/** Names all rules but the keyspace's number of voters. It counts ranges, whose keys may be secret. */
 function listRules({ policy, overrides = [] }: Placement): string[] {
   const inRanges = new Map<string, number>();
   for (const range of policy?.ranges ?? []) {

@@ -4,6 +4,7 @@ import t from 'tap';
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { assertMatch } from '../../support/assertions.js';
+import { runHosted } from './support/run_hosted.js';
 import { runSkerry } from './support/run_skerry.js';
 
 t.test('keyspace drop prints the keyspace as dropped', async (t) => {
@@ -22,7 +23,7 @@ t.test('the policy commands say what changes, and whether it is in effect', asyn
   t.teardown(() => cluster.stop());
   const run = async (line: string, ...more: string[]): Promise<string> => {
     const args = ['--timeout', '60000', 'keyspace', ...line.split(' '), ...more];
-    const { code, stdout, stderr } = await runSkerry(args, { env: cluster.environment });
+    const { code, stdout, stderr } = await runHosted(args, { env: cluster.environment });
     return `${String(code)} ${stdout.toString()}${stderr}`;
   };
   const file = join(cluster.dataDir, 'policy.yaml');

@@ -38,7 +38,8 @@ export function statusCommand(): Command {
       const { revision, state, shards, unmetShards, blockedShards, progress } = status;
       const ranges = status.ranges.map(rangeView);
       const notes = ranges.filter(({ detail }) => detail !== '').map(({ name, detail }) => `${name}: ${detail}\n`);
-      const isCopying = state !== PolicyState.MET && progress !== undefined && progress.state !== CopyState.DONE;
+      const isCopying =
+        state !== PolicyState.MET && progress !== undefined && progress.totalBytes > progress.copiedBytes;
       if (isCopying) notes.push(`copied: ${describeCopy(progress)}\n`);
       await print(
         {
