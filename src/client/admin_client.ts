@@ -74,11 +74,13 @@ type Complete<T> = T & { wait: boolean; learner: boolean; dryRun: boolean };
 /**
  * A typed client for the Admin service, which any placement member serves.
  *
- * The arguments of each method are checked and converted to one form before its body runs (admin/signatures.ts).
- * A wrong type or a misspelled option fails with INVALID_ARGUMENT. No unknown option is ignored silently.
+ * The arguments of each method are checked and converted to one form before its body runs
+ * (admin/signatures.ts). A wrong type or a misspelled option fails with INVALID_ARGUMENT. No unknown option
+ * is ignored silently.
  *
  * A change carries a request id and is retried until its timeout, but applied at most once. If it has no
- * result by then, the call rejects with UNDETERMINED. Below cluster version 12, a lost connection does so too.
+ * result by then, the call rejects with UNDETERMINED. Below cluster version 12, a lost connection does so
+ * too.
  */
 export class AdminClient {
   readonly #caller: AdminCaller;
@@ -368,8 +370,8 @@ export class AdminClient {
 
   /**
    * Waits until an operator has succeeded, for at most `waitMs` and through changes of the placement leader.
-   * @throws SkerryError FAILED_PRECONDITION OPERATOR_CANCELED, OPERATOR_TIMEOUT or OPERATOR_REPLACED if it has
-   * failed; UNDETERMINED OPERATOR_UNFINISHED after `waitMs`; OPERATOR_NOT_FOUND
+   * @throws SkerryError FAILED_PRECONDITION OPERATOR_CANCELED, OPERATOR_TIMEOUT or OPERATOR_REPLACED if it
+   * has failed; UNDETERMINED OPERATOR_UNFINISHED after `waitMs`; OPERATOR_NOT_FOUND
    */
   async waitOperator(operatorId: number): Promise<Operator> {
     return this.#caller.changes.waitOperator(

@@ -26,8 +26,8 @@ import { smallFilesInFlightMax } from './limits.js';
  *
  * A manifest is written in the lowest format that can hold it, so that a cluster that has not raised its
  * version can still go back to the earlier release with its backups. An earlier release would restore a
- * policy without the rules that it lacks, so it must reject formats 5 and 6. Writing a backup needs no client, only chunk.ts and
- * this file.
+ * policy without the rules that it lacks, so it must reject formats 5 and 6. Writing a backup needs no
+ * client, only chunk.ts and this file.
  */
 const base64 = z.base64();
 
