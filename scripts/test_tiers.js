@@ -71,6 +71,7 @@ export const nightlyParts = {
       ...['scenario', 'accelerator', 'copied_directory', 'placement_recovery', 'recover', 'repair_time'].map(
         (name) => `cluster/${name}.`,
       ),
+      'cluster/admin_script.',
       'tools/salvage/salvage.',
     ],
   },
