@@ -6,7 +6,7 @@ import { AdminClient } from '../../src/client/index.js';
 import { formatKey } from '../../src/model/text_form/keys.js';
 import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
-import { assertMatch, assertRejects } from '../support/assertions.js';
+import { assertMatch, assertRejects, assertThrows } from '../support/assertions.js';
 
 type Method = keyof typeof signatures;
 const check = (method: Method, ...args: unknown[]): unknown[] => checkArguments(method, signatures[method], args);
@@ -19,7 +19,7 @@ t.test('every parameter of every method rejects a wrong type before anything is 
     // The prototype has no connection, so a call that got past the check would throw a TypeError.
     const args = [...names.map(() => Promise.resolve()), { dryRun: true }];
     const call = Reflect.apply(
-      AdminClient.prototype[method as Method],
+      Reflect.get(AdminClient.prototype, method as Method),
       AdminClient.prototype,
       args,
     ) as Promise<unknown>;
@@ -51,7 +51,7 @@ t.test('mistakes are rejected with their remedy', async (t) => {
     [/valid Date/, 'createToken', 'u', new Date(NaN)],
     [/value: is required/, 'changeAccess', { $case: 'require' }],
   ] as const) {
-    t.throws(() => check(method, ...args), message);
+    assertThrows(t, () => check(method, ...args), { code: 'INVALID_ARGUMENT', message });
   }
 });
 
