@@ -331,7 +331,7 @@ function splitShard(step: StepOf<'splitShard'>, shard: ShardRecord): StepState {
   });
 }
 
-/** Returns the id of the shard that a completed split has created, if placement does not know its keys yet. */
+/** Returns the id of the new shard of a completed split, if placement does not know its keys yet. */
 export function findUnreportedShard(step: Step, shard: ShardRecord, view: ClusterView): number | null {
   if (step.kind !== 'splitShard' || shard.epoch.version <= step.version || shard.endKey.length === 0) return null;
   return view.state.shards.at(shard.keyspaceId, shard.endKey) === undefined ? step.newShardId : null;

@@ -59,7 +59,7 @@ async function findOperator(ctx: LeaderContext, operatorId: number): Promise<Ope
   throw new TypedFailure({ ...operatorNotFound(operatorId), message });
 }
 
-/** Waits until the log has the operator's end, or for the timeout. Returns false if the next leader decides. */
+/** Waits until the log has the operator's end, or for the timeout. Returns false after a failover. */
 async function waitForEnd(
   { member, work, until }: LeaderContext,
   operator: Operator,

@@ -25,7 +25,7 @@ interface OverrideState {
   wasRemoved(storeId: number): boolean;
 }
 
-/** Applies the commands that change replica overrides, and records the operators that set and restore them. */
+/** Applies the commands that change overrides, and records the operators that set and restore them. */
 export class OverrideCommands {
   readonly #state: OverrideState;
   readonly #changes: () => StateChanges;

@@ -65,7 +65,7 @@ export class AdminChanges {
     }
     const ended = await this.waitOperator(operatorId, limits.deadlineMs, wanted).catch((error: unknown) => {
       if (!hasErrorCode(error, 'OPERATOR_NOT_FOUND')) throw error;
-      const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry cluster events`;
+      const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry events`;
       throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_FORGOTTEN' } });
     });
     // Only the response that starts an operator has its warnings.
