@@ -14,6 +14,7 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { encodeKey, keyAfter } from '../../src/model/encoded_key.js';
 import { isPrefixSpan, nameRange } from '../../src/model/range_policy.js';
 import type { LeaderWork } from '../leader/leader_work.js';
+import { isMerge, type Operator } from '../operators/operator.js';
 import type { Steps } from '../paced_work.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { describeRules } from '../planning/rules/describe_rules.js';
@@ -126,9 +127,19 @@ export function findWildcardHint(range: RangeRecord | undefined): string | null 
   return `the * in ${nameRange(toKeySpan(range))} is not a wildcard: omit it, unless the keys contain it`;
 }
 
-function judgeShard({ view, planner: { blocked } }: LeaderWork, shard: ShardRecord): Verdict {
+/** A learner meets the rules as soon as it is a member, which is before it has the data. */
+function findEmptyLearner(operator: Operator | undefined): string | null {
+  const step = operator?.plan.source === 'checker' ? operator.plan.steps[operator.currentStep] : undefined;
+  if (step?.kind !== 'addLearner' || operator === undefined || isMerge(operator.plan)) return null;
+  return `the learner on store ${step.storeId} has not caught up yet`;
+}
+
+function judgeShard({ view, planner: { blocked, table } }: LeaderWork, shard: ShardRecord): Verdict {
   const { shardId } = shard;
-  const problem = describeUnmet(view, shardId)?.problem ?? findUnfinishedMove(view, shard);
+  const problem =
+    describeUnmet(view, shardId)?.problem ??
+    findUnfinishedMove(view, shard) ??
+    findEmptyLearner(table.onShard(shardId));
   if (problem === null) return met;
   if (blocked.get(shardId)?.blocker.kind === 'paused')
     return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}; its move is paused` };

@@ -1,6 +1,7 @@
 import t from 'tap';
+import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { must } from '../../src/base/assert.js';
-import { CopyState, OperatorState } from '../../src/gen/skerry/v1/admin.js';
+import { CopyState, OperatorState, PolicyState } from '../../src/gen/skerry/v1/admin.js';
 import { assertMatch } from '../support/assertions.js';
 import { bytesPerS, CopyingCluster, shardBytes } from './support/copying_cluster.js';
 
@@ -100,4 +101,14 @@ t.test('the moves of a policy wait while they are paused, and then add up', asyn
   );
   await cluster.setVoters(3);
   assertMatch(t, await cluster.run(cluster.policyProgress()), { state: CopyState.DONE, totalBytes: 0 });
+});
+
+t.test('a policy is not met until its learner has the data', async (t) => {
+  const cluster = await CopyingCluster.start(t);
+  await cluster.run(cluster.admin.setKeyspacePolicy('orders', { ...plainRules(3), learners: [{ count: 1, on: [] }] }));
+  const met = await cluster.until(
+    () => cluster.admin.getPolicyStatus('orders'),
+    ({ state }) => state === PolicyState.MET,
+  );
+  t.ok(isNear(met.progress?.copiedBytes, shardBytes, 0.01));
 });
