@@ -3,6 +3,7 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { PlanningContext } from './planning_context.js';
 import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
+import { checkSplit } from './checkers/split_checker.js';
 import { BlockedShards } from './blocked_shards.js';
 import { type CheckResult, checkWork } from './checkers/check_result.js';
 import { checksPerTickMax, patrolPerTickMax, promptChecksMax, retriesPerTickMax } from '../limits.js';
@@ -48,6 +49,8 @@ export class Planner {
   readonly table: OperatorTable;
   readonly controller: OperatorController;
   readonly blocked = new BlockedShards();
+  /** The shards whose move `pause.policy_moves` holds back. The patrol finds them again after the pause. */
+  readonly paused = new Set<number>();
   #options: PlannerOptions;
   readonly #toCheck = new IdMap<true>();
   /** The shards of changed stores and keyspaces that have not been added to #toCheck yet, by subject. */
@@ -145,6 +148,7 @@ export class Planner {
   }
 
   shardRemoved(shardId: number): void {
+    this.paused.delete(shardId);
     this.#toCheck.delete(shardId);
     this.#waiting.delete(shardId);
     this.blocked.delete(shardId);
@@ -209,7 +213,10 @@ export class Planner {
     if (shard === undefined || view.state.keyspaces.get(shard.keyspaceId)?.phase !== 'ready') return 1;
     if (this.table.onShard(shardId) !== undefined) return 1;
     const result = checkShard(context, shard);
+    this.paused.delete(shardId);
     this.#act(shardId, result, context);
+    // A pause can be long, and the shard must not grow without bound meanwhile.
+    if (this.paused.has(shardId)) this.#act(shardId, checkSplit(context, shard), context);
     return checkWork(result, loads.size);
   }
 
@@ -223,6 +230,11 @@ export class Planner {
     if (result.kind !== 'plan') return;
     const { kind, reason } = result.plan;
     const blocker = checkLimitReached(result.plan, context);
+    // A paused move is not a health issue, and must not delay the retries of throttled repairs.
+    if (blocker?.kind === 'paused') {
+      this.paused.add(shardId);
+      return;
+    }
     // A throttled merge is not a health issue. The patrol checks the shard again later.
     if (blocker !== null && isMerge(result.plan)) return;
     if (blocker !== null) {

@@ -134,14 +134,14 @@ function findEmptyLearner(operator: Operator | undefined): string | null {
   return `the learner on store ${step.storeId} has not caught up yet`;
 }
 
-function judgeShard({ view, planner: { blocked, table } }: LeaderWork, shard: ShardRecord): Verdict {
+function judgeShard({ view, planner: { blocked, paused, table } }: LeaderWork, shard: ShardRecord): Verdict {
   const { shardId } = shard;
   const problem =
     describeUnmet(view, shardId)?.problem ??
     findUnfinishedMove(view, shard) ??
     findEmptyLearner(table.onShard(shardId));
   if (problem === null) return met;
-  if (blocked.get(shardId)?.blocker.kind === 'paused')
+  if (paused.has(shardId))
     return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}; its move is paused` };
   const stuck = blocked.stuck.has(shardId) ? blocked.get(shardId) : undefined;
   if (stuck === undefined) return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}` };

@@ -138,3 +138,18 @@ t.test('a store that restarts with other labels causes an event and a warning', 
   cluster.group.leader.setClockError(3_600_000);
   t.strictSame(await warnings(), [], 'the warning expires');
 });
+
+t.test('a paused move is no health issue, and does not hold back a split', async (t) => {
+  const { cluster, report, status } = await start();
+  await cluster.call(AdminService.setSettings, { values: { 'pause.policy_moves': 'true' } });
+  const policy = { ...plainRules(3), learners: [{ count: 1, on: [] }] };
+  await cluster.call(AdminService.setKeyspacePolicy, { keyspace: 'orders', policy });
+  await cluster.group.clock.advance(2_000);
+  const { findings, warnings } = await status();
+  t.strictSame(findings, []);
+  t.equal(warnings[0]?.problem, 'placement has paused policy moves');
+  await report({ approximateBytes: 2 ** 30, sizeKnown: true });
+  await cluster.group.clock.advance(2_000);
+  const { operators } = await cluster.call(AdminService.listOperators, { history: true });
+  t.match(operators[0]?.kind, /^split/);
+});
