@@ -2,6 +2,7 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { replicaCountDefault } from '../limits.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
+import { countMissingCopies } from '../view/missing_copies.js';
 import { computePlanEffect, isMerge, type OperatorPlan } from './operator.js';
 
 /**
@@ -10,10 +11,12 @@ import { computePlanEffect, isMerge, type OperatorPlan } from './operator.js';
  * operators, and must not wait behind a paused one.
  */
 export function isPolicyMove(plan: OperatorPlan, view: ClusterView): boolean {
-  if (plan.source !== 'checker' || isMerge(plan)) return false;
+  if (plan.source === 'admin' || isMerge(plan)) return false;
   const { adds, removes } = computePlanEffect(plan);
   const shard = view.state.shards.get(plan.shardId);
-  return adds.length + removes.length > 0 && shard !== undefined && !needsRepair(shard, view);
+  if (adds.length + removes.length === 0 || shard === undefined || needsRepair(shard, view)) return false;
+  // A balancer chooses its target by the new policy, so it would carry out the paused move.
+  return plan.source === 'checker' || countMissingCopies(view.state, shard, view.policyOf(shard)) > 0;
 }
 
 function needsRepair(shard: ShardRecord, view: ClusterView): boolean {

@@ -13,6 +13,7 @@ import { checkLimitReached } from './move_limits.js';
 import { type ControllerOptions, OperatorController } from '../operators/controller.js';
 import { isMerge } from '../operators/operator.js';
 import { OperatorTable } from '../operators/operator_table.js';
+import { isPolicyMove } from '../operators/policy_moves.js';
 import { balanceLeaders } from './schedulers/balance_leaders.js';
 import { balanceReplicas } from './schedulers/balance_replicas.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
@@ -193,7 +194,9 @@ export class Planner {
       if (context === null && !mayRun()) return;
       this.#cursors.refill();
       for (const plan of scheduler((context ??= this.context()))) {
-        if (!this.controller.admit(plan).ok) return;
+        const mayPause = scheduler !== relieveDisks && this.#options.isPaused?.('policyMoves') === true;
+        const isHeld = mayPause && isPolicyMove(plan, this.#options.view);
+        if (!isHeld && !this.controller.admit(plan).ok) return;
         context = null;
         const wasPaused = yield 1;
         if (!wasPaused) continue;

@@ -81,7 +81,7 @@ t.test('the result, the status, the lookup and the event follow a range', async 
     t.not(state, PolicyState.MET);
     t.equal(ranges[0]?.approximateKeys, undefined, 'the size is unknown before the split');
     t.equal((await client.locateKey(name, 'acme/1')).rules, '1 voter on region=eu');
-    await client.setSettings({ 'pause.splits': null, 'pause.policy_moves': true, 'pause.balancing': true });
+    await client.setSettings({ 'pause.splits': null, 'pause.policy_moves': true });
   });
   await clock.advance(3000);
   await admin(async (client) => {
