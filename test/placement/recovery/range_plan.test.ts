@@ -352,7 +352,8 @@ function checkPlan({
 t.test('after any history of splits, merges and moves, each surviving key gets exactly one shard', async (t) => {
   const random = createRandom();
   const kinds = new Set<string>();
-  for (let round = 0; round < rounds(3_000); round++) {
+  // A division is rare, so some seeds need further rounds to reach one.
+  for (let round = 0; round < (kinds.has('divide') ? rounds(3_000) : 30_000); round++) {
     const disaster = createDisaster(random);
     try {
       for (const kind of checkPlan(disaster)) kinds.add(kind);
