@@ -135,6 +135,12 @@ export const nightlyParts = {
     reruns: ['sim/many_seeds.'],
     env: (seed) => ({ SEED: String(seed), SEED_COUNT: '600', FOCUS: 'lifecycle' }),
   },
+  layouts: {
+    subject: '5,000 random clusters in which the planner must agree with brute force',
+    files: [],
+    reruns: ['placement/planning/layouts.'],
+    env: (seed) => ({ SEED: String(seed), SEED_COUNT: '5000' }),
+  },
   random: {
     subject: 'the other randomized tests, with new seeds',
     files: ['storage/harper_histories.'],

@@ -39,6 +39,7 @@ jobs:
             seeds3,
             seeds4,
             lifecycle,
+            layouts,
             random,
           ]
     steps:

@@ -37,6 +37,8 @@ import { plural } from '../../src/base/plural.js';
 import { nameRange } from '../../src/model/range_policy.js';
 import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import { type HexSpan, toKeySpan } from '../state/hex_spans.js';
+import { compileSlots, mayHold } from '../planning/rules/slots.js';
+import { findShortage } from '../planning/rules/shortage.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
 export interface KeyspaceSpec {
@@ -288,11 +290,12 @@ function* placeGroup(
   rules: PlacementRules,
   hasPolicy: boolean,
 ): Steps<number[][]> {
-  const ready = [...storeLoads(work.view, work.planner.table).values()].filter(
-    (load) => load.acceptsReplicas && hasLabels(load.store, rules.votersOn),
-  );
+  const all = storeLoads(work.view, work.planner.table);
+  const ready = [...all.values()].filter((load) => load.acceptsReplicas);
   const loads = rules.voters === 1 && !hasPolicy ? selectSingleCopyStores(work.view.state, ready) : ready;
-  const stores = loads.map((load) => load.store);
+  const stores = loads.map((load) => load.store).filter((store) => mayHold(compileSlots(rules), 'voter', store));
+  const shortage = rules.locations === undefined ? null : findShortage(work.view, all, { ...rules, learners: [] });
+  if (shortage !== null) rejectPrecondition('TOO_FEW_PLACES', `the policy ${shortage}`);
   const placed = yield* placeInSteps({ seed, shards, rules, loads });
   const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
   if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a rejection'));

@@ -7,6 +7,7 @@ import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import { type ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_policy.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
+import { identifyFields } from '../planning/rules/rule_ids.js';
 
 /**
  * Resolves the leader rules of all keyspaces to store ids, which is how the stores receive them. Keyspaces
@@ -32,7 +33,7 @@ export function buildLeaderRankings(state: ClusterState): LeaderRankings | undef
 }
 
 function nameLeaderRules(rules: PlacementRules): string {
-  return JSON.stringify([leaderPreferences(rules), rules.neverLead]);
+  return identifyFields(rules.leaderOn, rules.leaderFallbacks, rules.neverLead);
 }
 
 function rankStores(rules: PlacementRules, stores: readonly StoreRecord[]): LeaderRanking {

@@ -4,36 +4,96 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { chooseSuccessor } from '../planning/choose_target.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { StoreLoads } from '../view/store_loads.js';
-import type { Step } from './step.js';
+import { type Step, stepEffect } from './step.js';
+import { type Layout, readLayout } from '../planning/rules/fit.js';
 
 /** Builds the steps of the changes that checkers, schedulers and administrators request. */
 
 /** The replica id is assigned at admission. Any other id refers to an existing learner. */
 const newReplica = 0;
 
-/**
- * Moves a voter: add a learner, wait until it has caught up, transfer leadership if the old replica leads,
- * then promote and remove in one joint change.
- */
+/** Moves a voter or a learner. The old replica stays until the new one has caught up. */
 export function moveSteps(
   view: ClusterView,
   shard: ShardRecord,
   fromStoreId: number,
   toStoreId: number,
   loads: StoreLoads,
-  replicaId = newReplica,
 ): Step[] {
-  // The only voter has no successor until the joint configuration. Without a transfer, the shard would wait
-  // for an election.
-  const isOnlyVoter = shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER).length === 1;
-  const handOver: Step[] = isOnlyVoter ? [{ kind: 'transferLeader', storeId: toStoreId }] : [];
+  const move = (role: ReplicaRole): { storeId: number }[] =>
+    shard.replicas.filter((r) => r.role === role).map((r) => (r.storeId === fromStoreId ? { storeId: toStoreId } : r));
+  return layoutSteps(view, shard, { voters: move(ReplicaRole.VOTER), learners: move(ReplicaRole.LEARNER) }, loads);
+}
+
+type NextLayout = Readonly<Record<keyof Layout, readonly { readonly storeId: number }[]>>;
+
+/**
+ * Gives a shard another layout. All voters change in one joint change, so that the layouts in between, which
+ * may break a rule, never exist:
+ *
+ *   add learners ─▶ (caught up) ─▶ transfer leader, if its replica leaves
+ *     ─▶ enter joint: promote and remove ─▶ leave joint ─▶ add and remove the lasting learners
+ */
+export function layoutSteps(view: ClusterView, shard: ShardRecord, next: NextLayout, loads: StoreLoads): Step[] {
+  const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId ?? 0;
+  const staying = shard.replicas.filter(({ storeId }) => includes(next.voters, storeId));
+  const transfer = includes(next.voters, leaderStoreId)
+    ? []
+    : transferLeaderSteps(view, { ...shard, replicas: staying }, leaderStoreId, loads);
+  return [...voterSteps(shard, next, transfer), ...learnerSteps(shard, next)];
+}
+
+function voterSteps(shard: ShardRecord, next: NextLayout, transfer: readonly Step[], heirStoreId?: number): Step[] {
+  const voters = shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER);
+  const promote = next.voters.map(({ storeId }) => storeId).filter((storeId) => !includes(voters, storeId));
+  const leaving = voters.filter(({ storeId }) => !includes(next.voters, storeId));
+  const idOn = (storeId: number): number => replicaOn(shard, storeId)?.replicaId ?? newReplica;
+  if (leaving.length === 0) return promote.flatMap((storeId) => addSteps(storeId, idOn(storeId)));
+  const [first] = promote;
+  if (first === undefined) return [...transfer, ...leaving.map(removeStep)];
+  // If all voters leave, there is no successor until the joint configuration. Without a transfer, the shard
+  // would wait for an election.
+  const handOver: Step[] =
+    leaving.length < voters.length ? [] : [{ kind: 'transferLeader', storeId: heirStoreId ?? first }];
   return [
-    { kind: 'addLearner', storeId: toStoreId, replicaId },
-    ...transferLeaderSteps(view, shard, fromStoreId, loads),
-    { kind: 'enterJoint', promote: [toStoreId], remove: [fromStoreId] },
+    ...promote.map((storeId): Step => ({ kind: 'addLearner', storeId, replicaId: idOn(storeId) })),
+    ...transfer,
+    { kind: 'enterJoint', promote, remove: leaving.map(({ storeId }) => storeId) },
     ...handOver,
     { kind: 'leaveJoint' },
   ];
+}
+
+/** A voter cannot be demoted, so its store gets a new replica as the learner. */
+function learnerSteps(shard: ShardRecord, next: NextLayout): Step[] {
+  const learners = shard.replicas.filter(({ role }) => role === ReplicaRole.LEARNER);
+  const added = next.learners.filter(({ storeId }) => !includes(learners, storeId));
+  const leaving = learners.filter(({ storeId }) => !includes([...next.voters, ...next.learners], storeId));
+  return [
+    ...added.map(({ storeId }): Step => ({ kind: 'addLearner', storeId, replicaId: newReplica })),
+    ...leaving.map(removeStep),
+  ];
+}
+
+function removeStep({ storeId, replicaId }: Replica): Step {
+  return { kind: 'removePeer', storeId, replicaId };
+}
+
+function includes(stores: NextLayout['voters'], storeId: number): boolean {
+  return stores.some((store) => store.storeId === storeId);
+}
+
+/** Returns the shard with the replicas that it would have after the steps. New replicas have no ids. */
+export function previewSteps(shard: ShardRecord, steps: readonly Step[]): ShardRecord {
+  let { replicas } = shard;
+  for (const step of steps) {
+    const { adds = [], promotes = [], removes = [] } = stepEffect(step);
+    const added = adds.filter((storeId) => !includes(replicas, storeId));
+    replicas = [...replicas, ...added.map((storeId) => ({ storeId, replicaId: newReplica, role: ReplicaRole.LEARNER }))]
+      .filter(({ storeId }) => !removes.includes(storeId))
+      .map((replica) => (promotes.includes(replica.storeId) ? { ...replica, role: ReplicaRole.VOTER } : replica));
+  }
+  return { ...shard, replicas };
 }
 
 /** Removes a replica. If it leads, it transfers leadership first. */
@@ -69,34 +129,12 @@ function transferLeaderSteps(view: ClusterView, shard: ShardRecord, fromStoreId:
   return successor === null ? [] : [{ kind: 'transferLeader', storeId: successor.storeId }];
 }
 
-/**
- * Returns the steps that merge a shard into its neighbour. If their replicas are on different stores, the
- * replicas of the source shard, which is the small one, first move to the target's stores in one joint
- * change:
- *
- *   add learners ─▶ (caught up) ─▶ enter joint: promote and remove ─▶ leave joint ─▶ merge
- *
- * If they moved one at a time, two voters could temporarily share a host.
- */
+/** Merges a shard into its neighbour. The source, which is the small one, first takes the target's layout. */
 export function mergeSteps(view: ClusterView, from: ShardRecord, into: ShardRecord): Step[] {
-  const merge: Step = { kind: 'mergeShards', targetShardId: into.shardId, version: from.epoch.version };
-  const { adding, removing } = alignment(from, into);
-  if (adding.length === 0) return [merge];
-  const learners = adding.map((storeId): Step => ({ kind: 'addLearner', storeId, replicaId: 0 }));
-  const enter: Step = { kind: 'enterJoint', promote: adding, remove: removing };
-  return [...learners, enter, ...findSuccessor(view, from, into, removing), { kind: 'leaveJoint' }, merge];
-}
-
-/** Returns the stores to which `from` must add replicas, and which it must leave, to match `into`. */
-export function alignment(from: ShardRecord, into: ShardRecord): { adding: number[]; removing: number[] } {
-  const missing = (of: ShardRecord, other: ShardRecord): number[] =>
-    of.replicas.filter((r) => replicaOn(other, r.storeId) === undefined).map((r) => r.storeId);
-  return { adding: missing(into, from), removing: missing(from, into) };
-}
-
-/** If all replicas move, leadership is transferred to a new one during the joint configuration. */
-function findSuccessor(view: ClusterView, from: ShardRecord, into: ShardRecord, removing: readonly number[]): Step[] {
-  if (removing.length < from.replicas.length) return [];
-  const storeId = view.findLiveLeader(into.shardId)?.leaderStoreId ?? into.replicas[0]?.storeId;
-  return storeId === undefined ? [] : [{ kind: 'transferLeader', storeId }];
+  const next = readLayout(view.state, into);
+  return [
+    ...voterSteps(from, next, [], view.findLiveLeader(into.shardId)?.leaderStoreId),
+    ...learnerSteps(from, next),
+    { kind: 'mergeShards', targetShardId: into.shardId, version: from.epoch.version },
+  ];
 }

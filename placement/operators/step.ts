@@ -371,10 +371,10 @@ export function mergeBlocker(shard: ShardRecord, target: ShardRecord): string | 
       return `shard ${(target.merge?.into === undefined ? shard : target).shardId} is already being merged`;
     case 'neighbours':
       return `shard ${target.shardId} is not a neighbour of shard ${shard.shardId}`;
-    case 'onlyVoters':
-      return 'a replica is not a voter';
+    case 'notJoint':
+      return 'a shard is in a joint configuration';
     case 'sameStores':
-      return 'the replicas are not on the same stores';
+      return 'the replicas are not on the same stores, in the same roles';
     case null:
       return null;
   }

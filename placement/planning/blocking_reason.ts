@@ -13,13 +13,14 @@ const plainTexts = {
   windowClosed: 'no balance window is open',
   creating: 'a keyspace is being created',
   merging: 'its stores will complete or roll back the merge once the target shard has a quorum',
-  unhealthy: 'not all of its replicas are up-to-date voters',
+  unhealthy: 'not all of its replicas are up to date and in their final roles',
   hot: 'moving it would leave the target store with more load than the source',
   indivisible: 'the last attempt found no key that divides its load, as with one hot key or ascending keys',
   unsettled: 'not all stores have reported to this placement leader yet',
   contradiction: 'it may have the only copy of acknowledged writes, so an administrator must remove it',
   onlyCopy: 'it is the only copy, so restore a backup, or see skerry store salvage',
   splitLimit: 'as many splits at boundaries are running as may run at once',
+  indispensable: 'removing any of them would break a rule',
   noIds: 'no ids are available yet',
 } as const;
 
@@ -57,6 +58,8 @@ const rejectionTexts = {
   unreachable: 'cannot be reached',
   diskFull: 'has a full disk',
   diskFilling: 'has a disk that is nearly full',
+  noRoom: 'would exceed its capacity',
+  pinned: 'cannot replace a learner that an override requests',
   fewerZones: 'would concentrate replicas in one zone',
   unsplit: 'must wait until the shard is split at a boundary of its rules',
   leaderPlace: 'would leave no voter on a store that the policy allows to lead',
@@ -72,7 +75,7 @@ export interface Rejection {
 /** Why a shard cannot be merged into a neighbour. */
 const neighbourTexts = {
   unsound:
-    'is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known',
+    'is not ready to merge: its replicas must be up to date and in their final roles, and its size must be known',
   busy: 'is being changed',
   resting: 'was changed recently',
   tooLarge: 'would be too large after the merge',

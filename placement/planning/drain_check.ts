@@ -1,60 +1,57 @@
-import { plural } from '../../src/base/plural.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
-import { findRejection } from './choose_target.js';
-import type { ClusterView } from '../view/cluster_view.js';
-import { describeRejections, type Rejection } from './blocking_reason.js';
 import { distinctHosts } from './isolation.js';
-import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
-import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
-import type { StoreLoads } from '../view/store_loads.js';
+import type { PlanningContext } from './planning_context.js';
+import { computeFit, requirements } from './rules/fit.js';
 import { namePolicy } from './rules/shard_policy.js';
+import { compileSlots } from './rules/slots.js';
+import { type NewReplica, ShardLayout } from './shard_layout.js';
 
 /**
- * Returns an error if the remaining stores could not accept all replicas of this store, and otherwise null.
+ * Returns an error if the store's replicas cannot leave without breaking a rule, and otherwise null. It tries
+ * one of the shards that depend on the store in the same way. The checkers protect each of the others.
  */
-export function findDrainError(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
-  const checked = new Set<PlacementRules>();
+export function findDrainError(context: PlanningContext, storeId: number): TypedError | null {
+  const { view } = context;
+  const tried = new Set<string>();
   for (const shardId of view.state.shards.idsOn(storeId)) {
     const shard = view.state.shards.find(shardId);
-    const policy = view.policyOf(shard);
-    if (checked.has(policy.rules)) continue;
-    checked.add(policy.rules);
-    const problem = findHostShortage(view, loads, policy.rules, storeId);
+    const { rules, range, policyVoters } = view.policyOf(shard);
+    const problem = context.findShortage(rules, storeId);
     if (problem === null) continue;
-    const { name } = view.state.keyspaces.find(shard.keyspaceId);
+    const layout = new ShardLayout(context, shard, compileSlots(rules));
+    const left = computeFit(layout.slots, layout.without(storeId));
+    const name = [
+      layout.slots.id,
+      layout.roleOn(storeId),
+      ...requirements.flatMap((one) => [layout.fit[one], left[one]]),
+    ].join();
+    if (tried.has(name)) continue;
+    tried.add(name);
+    if (canLeave(layout, storeId)) continue;
     const what =
-      policy.rules.voters === policy.policyVoters ? namePolicy({ range: policy.range }, name) : `shard ${shardId}`;
+      rules.voters === policyVoters
+        ? namePolicy({ range }, view.state.keyspaces.find(shard.keyspaceId).name)
+        : `shard ${shardId}`;
     return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${what} ${problem}`);
   }
   return null;
 }
 
-/**
- * Each kind of replica needs enough hosts with its labels, and all replicas together need one host each.
- * `storeId` is a store that is about to leave, or 0.
- */
-export function findHostShortage(
-  view: ClusterView,
-  loads: StoreLoads,
-  rules: PlacementRules,
-  storeId: number,
-): string | null {
-  const { voters, votersOn, learners } = rules;
-  const needs: { count: number; on: readonly LabelRule[] }[] = [{ count: voters, on: votersOn }, ...learners];
-  needs.push({ count: needs.reduce((sum, need) => sum + need.count, 0), on: [] });
-  const others = [...loads.values()].filter(({ store }) => store.storeId !== storeId);
-  for (const { count, on } of needs) {
-    const fitting = others.filter(({ store }) => hasLabels(store, on));
-    const hosts = distinctHosts(fitting.filter((load) => load.acceptsReplicas).map(({ store }) => store));
-    if (hosts >= count) continue;
-    const rejected = fitting.flatMap((load): Rejection[] => {
-      const kind = findRejection(view, load);
-      return kind === null ? [] : [{ storeId: load.store.storeId, kind }];
-    });
-    const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
-    const reason = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
-    const left = storeId === 0 ? `the cluster has ${hosts}` : `only ${hosts} would be left`;
-    return `needs ${plural(count, 'host')}${labels} for its replicas, but ${left}${reason}`;
-  }
-  return null;
+/** Whether a replica can leave although the other stores cannot meet all rules of its shard. */
+function canLeave(layout: ShardLayout, from: number): boolean {
+  const isLost = !layout.context.view.isReachable(from);
+  const addition: NewReplica = { role: layout.roleOn(from), from, purpose: isLost ? 'repair' : 'rule' };
+  if (addition.role === 'learner')
+    return (
+      isLost ||
+      layout.listSpareLearners().some(({ storeId }) => storeId === from) ||
+      layout.findTarget(addition) !== null
+    );
+  // Voters that are leaving already need their own replacements.
+  const { context, current, slots } = layout;
+  const open = [...context.loads.values()].filter(
+    ({ store, acceptsReplicas }) => acceptsReplicas && store.storeId !== from && layout.mayVoteOn(store),
+  );
+  if (distinctHosts(open.map(({ store }) => store)) < Math.min(current.voters.length, slots.rules.voters)) return false;
+  return layout.findTarget(addition) !== null || current.learners.some((store) => layout.mayPromote(addition, store));
 }

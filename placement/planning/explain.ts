@@ -13,13 +13,14 @@ import type { BlockingReason, Rejection } from './blocking_reason.js';
 import { explainPolicy } from './explain_policy.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
-import { meanLeaders, successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
+import { successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
 import { mayMoveBetween, moveBlocker, pairBlocker, locationRejection } from './schedulers/balance_replicas.js';
 import { evictionReason } from './schedulers/evict_leaders.js';
-import { fairShare } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 import { plural } from '../../src/base/plural.js';
+import { ShardLayout } from './shard_layout.js';
+import { computeFairShares } from './store_peers.js';
 
 /** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
@@ -56,11 +57,12 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
     decisions.push({ by: 'operator', proposal: `${plan.kind}: ${purpose}`, blocker });
   }
-  decisions.push(...explainPolicy(view, shard).map((decision) => ({ ...decision, blocker: null })));
+  decisions.push(...explainPolicy(context.planning, shard).map((decision) => ({ ...decision, blocker: null })));
   if (view.findLiveLeader(shard.shardId) === undefined)
     return [...decisions, toDecision(context, 'leader', leaderless)];
+  const layout = new ShardLayout(context.planning, shard);
   for (const [name, check] of selectCheckers(context.planning, shard))
-    decisions.push(toDecision(context, name, check(context.planning, shard)));
+    decisions.push(toDecision(context, name, check(layout)));
   decisions.push(explainReplicas(context, shard), explainLeader(context, shard));
   return decisions;
 }
@@ -81,12 +83,13 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
   const sources = stores.filter((load) => shard.replicas.some((r) => r.storeId === load.store.storeId));
   const source = findLowestScore(sources, (load) => -replicaScore(load));
   if (source === null) return { by, proposal: '', blocker: { kind: 'noShard' } };
+  const layout = new ShardLayout(planning, shard);
   const rejected: Rejection[] = [];
   let best: StoreLoad | null = null;
   for (const target of stores) {
     const { storeId } = target.store;
     const kind = mayMoveBetween(source, target)
-      ? locationRejection(planning, shard, source, target)
+      ? locationRejection(layout, source, target)
       : (findRejection(planning.view, target) ?? 'diskFilling');
     if (kind !== null) rejected.push({ storeId, kind });
     else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
@@ -95,7 +98,7 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
   const proposal =
     `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, ` +
     'if the scheduler selects this shard';
-  const blocker = pairBlocker(planning, source, best, fairShare(stores, storeUsage));
+  const blocker = pairBlocker(planning, source, best);
   return { by, proposal: blocker?.kind === 'tolerance' ? '' : proposal, blocker };
 }
 
@@ -108,8 +111,7 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   if (source === undefined) return { by, proposal: '', blocker: { kind: 'noLeader' } };
   const successor = findLowestScore(eligibleSuccessors(planning, shard, source.store.storeId), leaderCount);
   if (successor === null) return { by, proposal: '', blocker: { kind: 'noSuccessor' } };
-  const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  const blocker = successorBlocker(planning, shard, source, successor, meanLeaders(stores));
+  const blocker = successorBlocker(planning, shard, source, successor);
   const proposal = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
   return { by, proposal: blocker?.kind === 'tolerance' ? '' : proposal, blocker };
 }
@@ -140,19 +142,19 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   decisions.push(...waiting);
   const load = loads.get(store.storeId);
   if (store.state !== 'up' || load === undefined) return decisions;
-  const up = [...loads.values()].filter((l) => l.store.state === 'up');
-  const use = fairShare(up, storeUsage);
+  const up = planning.peers.listClosest(load, 'replicas').filter((l) => l.store.state === 'up');
+  const use = computeFairShares(up).usage;
   decisions.push({
     by: 'balance-replicas',
     proposal: `replica score ${storeUsage(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
-    blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b, use)),
+    blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b)),
   });
-  const leading = up.filter((l) => l.acceptsLeaders);
-  const fair = meanLeaders(leading);
+  const leading = planning.peers.listClosest(load, 'leaders').filter((l) => l.acceptsLeaders);
+  const fair = computeFairShares(leading).leaders;
   decisions.push({
     by: 'balance-leaders',
     proposal: `${plural(load.leaders, 'leader')}, target ${fair.toFixed(1)}`,
-    blocker: balance ?? against(load, leading, leaderCount, (a, b) => leaderPairBlocker(planning, a, b, fair)),
+    blocker: balance ?? against(load, leading, leaderCount, (a, b) => leaderPairBlocker(planning, a, b)),
   });
   return decisions;
 }

@@ -1,23 +1,29 @@
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { voterHolders } from './choose_target.js';
 import { findNeverRule, hasLeaderRules, leaderPreferences, leaderRank } from './rules/leader_rank.js';
 import { labelsText, labelValue, type PlacementRules, spreadLevels } from './rules/placement_rules.js';
 import { describeRules } from './rules/describe_rules.js';
 import { findUnmetRule, namePolicy } from './rules/shard_policy.js';
+import type { PlanningContext } from './planning_context.js';
+import { readLayout } from './rules/fit.js';
 
-export function explainPolicy(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
-  return [...explainSource(view, shard), ...explainLocations(view, shard)];
+export function explainPolicy(context: PlanningContext, shard: ShardRecord): { by: string; proposal: string }[] {
+  return [...explainSource(context, shard), ...explainLocations(context.view, shard)];
 }
 
-/** Says which range or override applies to the shard and whether it is met, if its keyspace has any. */
-function explainSource(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
+/** Says which range or override applies to the shard if its keyspace has any, and why a rule is not met. */
+function explainSource(context: PlanningContext, shard: ShardRecord): { by: string; proposal: string }[] {
+  const { view } = context;
   const policy = view.policyOf(shard);
   const keyspace = view.state.keyspaces.get(shard.keyspaceId);
-  if (keyspace === undefined || (keyspace.ranges === undefined && policy.override === undefined)) return [];
   const unmet = findUnmetRule(view.state, shard, policy, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
+  const isRelevant =
+    (keyspace?.ranges ?? policy.override) !== undefined || (unmet !== null && keyspace?.rules !== undefined);
+  if (keyspace === undefined || !isRelevant) return [];
   const rules = describeRules(policy.rules, policy.override?.learnerStoreIds);
-  const proposal = `${namePolicy(policy, keyspace.name)}: ${rules}; ${unmet === null ? 'met' : `not met: ${unmet}`}`;
+  const shortage = unmet === null ? null : context.findShortage(policy.rules);
+  const verdict = unmet === null ? 'met' : `not met: ${unmet}${shortage === null ? '' : `; the policy ${shortage}`}`;
+  const proposal = `${namePolicy(policy, keyspace.name)}: ${rules}; ${verdict}`;
   return [{ by: 'policy', proposal }];
 }
 
@@ -25,7 +31,7 @@ function explainSource(view: ClusterView, shard: ShardRecord): { by: string; pro
 function explainLocations(view: ClusterView, shard: ShardRecord): { by: string; proposal: string }[] {
   const rules = view.effectiveRules(shard);
   if (!hasLeaderRules(rules) && rules.spreadWithin === undefined) return [];
-  const voters = voterHolders(view, shard, 0);
+  const voters = readLayout(view.state, shard).voters;
   const spread = { by: 'spread', proposal: describeSpread(rules, voters) };
   if (!hasLeaderRules(rules)) return [spread];
   const leaderStoreId = view.findLiveLeader(shard.shardId)?.leaderStoreId;

@@ -1,21 +1,21 @@
 import HashRing from 'hashring';
 import { must } from '../../src/base/assert.js';
-import { hasRefinedRules } from '../../src/model/placement_policy.js';
-import { countOnSameMachine, distinctHosts, distinctValues, isOnSeparateHost } from './isolation.js';
-import { computeZoneExcess } from './rules/fit.js';
-import { hasLeaderRules, leaderRank, selectBestRanked } from './rules/leader_rank.js';
+import { countOnSameMachine, distinctHosts, isOnSeparateHost } from './isolation.js';
+import { compareFits, computeFit, findRegression, findViolation, type Fit } from './rules/fit.js';
+import { selectBestRanked } from './rules/leader_rank.js';
 import type { PlacementRules } from './rules/placement_rules.js';
-import { computePenalty, locationClass } from './rules/refinements.js';
 import type { Steps } from '../paced_work.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
+import { searchLayout } from './rules/search.js';
+import { classifyStore, compileSlots, mayHold, type Slots } from './rules/slots.js';
 
 /**
  * The input for placing the replicas of a new keyspace's shards. The algorithm has three parts:
  *
  * - A consistent-hash ring, weighted by capacity, gives each shard its own preference order of the stores.
  *   The order does not depend on the other shards.
- * - Host and zone constraints keep a shard's replicas apart.
+ * - The matcher (rules/fit.ts) chooses among them.
  * - A cap per store makes the distribution even from the start, not only on average.
  */
 export interface InitialPlacement {
@@ -24,7 +24,7 @@ export interface InitialPlacement {
   readonly shards: number;
   /** `rules.voters` is the number of replicas of each shard. */
   readonly rules: PlacementRules;
-  /** The stores that accept replicas and have the labels that the rules require for voters. */
+  /** The stores that accept replicas. */
   readonly loads: readonly StoreLoad[];
 }
 
@@ -36,7 +36,7 @@ const vnodesPerStore = 40;
 interface Bin {
   readonly store: StoreRecord;
   readonly load: StoreLoad;
-  /** See locationClass(). */
+  /** See classifyStore(). */
   readonly location: string;
   /** The maximum number of this keyspace's replicas that the store should have. */
   readonly cap: number;
@@ -49,7 +49,13 @@ interface Bin {
  * is the number of shards times the number of stores.
  */
 export function* placeInSteps(options: InitialPlacement): Steps<number[][] | null> {
-  const { loads, shards, rules } = options;
+  const { shards, rules } = options;
+  const slots = compileSlots(rules);
+  // Nothing has to be copied yet, so the voters take all zones, even if the policy requires fewer.
+  const widest = compileSlots({ ...rules, spreadOver: 0 });
+  const loads = options.loads.filter(({ store }) => mayHold(slots, 'voter', store));
+  const stores = options.loads.map(({ store }) => store);
+  const goal = [slots, compileSlots({ ...rules, learners: [] })].find((one) => searchLayout(one, stores) !== null);
   const replicaCount = rules.voters;
   if (distinctHosts(loads.map((l) => l.store)) < replicaCount) return null;
   const caps = fairCaps(loads, shards, replicaCount);
@@ -58,24 +64,31 @@ export function* placeInSteps(options: InitialPlacement): Steps<number[][] | nul
     bins.set(load.store.storeId, {
       store: load.store,
       load,
-      location: locationClass(rules, load.store),
+      location: classifyStore(slots, load.store),
       cap: caps[i] ?? 0,
       replicas: 0,
       leaders: 0,
     }),
   );
   const ring = buildRing(loads);
-  const onePerLocation = [...new Map([...bins.values()].map((bin) => [bin.location, bin])).values()];
   const placed: Bin[][] = [];
+  const reserved: (readonly StoreRecord[])[] = [];
+  const locations = new Set([...bins.values()].map(({ location }) => location)).size;
   for (let i = 0; i < shards; i++) {
     const names = ring.range(`${options.seed}/${i}`, Math.min(loads.length, ringStoresMax));
     const preferred = names.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
-    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules, onePerLocation);
+    const order = [...new Set([...preferred, ...bins.values()])];
+    const first = { voters: toStores(chooseStores(order, widest, locations)), learners: [] };
+    // The checkers add the learners later, but the voters must leave their stores free.
+    const isIncomplete = goal !== undefined && findViolation(computeFit(goal, first)) !== null;
+    const layout = (isIncomplete ? searchLayout(goal, [...toStores(order), ...stores], first) : null) ?? first;
+    const chosen = layout.voters.map(({ storeId }) => must(bins.get(storeId), 'a store for voters'));
+    reserved.push(layout.learners);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
     yield bins.size;
   }
-  yield* balanceBins(placed, [...bins.values()], rules);
+  yield* balanceBins(placed, reserved, [...bins.values()], widest);
   const leaders = yield* chooseFirstLeaders(placed, rules);
   return placed.map((chosen, i) => {
     const first = must(leaders[i], 'a first leader');
@@ -121,63 +134,31 @@ function fairCaps(loads: readonly StoreLoad[], shards: number, replicaCount: num
 }
 
 /**
- * Chooses stores in preference order: first one of the first leader rank, then stores in different zones so
- * that no zone has a majority, on different machines, and below their cap where possible. The hosts are
- * always distinct.
+ * Adds one store at a time: the one with the best fit, below its cap if possible, and first in the order.
+ * `locations` is the number of different locations among the bins.
  */
-function chooseStores(order: readonly Bin[], rules: PlacementRules, onePerLocation: readonly Bin[]): Bin[] {
-  const { voters: count, spread } = rules;
+function chooseStores(order: readonly Bin[], slots: Slots, locations: number): Bin[] {
   const chosen: Bin[] = [];
-  const take = (inZone: (bin: Bin) => boolean, allowed: (bin: Bin) => boolean): void => {
-    // If no zone qualifies, the search would examine every store in vain.
-    if (!onePerLocation.some(inZone)) return;
+  while (chosen.length < slots.rules.voters) {
+    const stores = toStores(chosen);
+    /** Stores of one location differ only in their machines and caps, so few of them need the matcher. */
+    const penalties = new Map<string, number>();
+    let open = locations;
+    let best: { bin: Bin; fit: Fit; isFull: boolean } | undefined;
     for (const bin of order) {
-      if (chosen.length === count) return;
-      if (chosen.includes(bin) || !inZone(bin) || !allowed(bin) || !isOnSeparateHost(bin.store, toStores(chosen)))
-        continue;
-      chosen.push(bin);
-      if (!onePerLocation.some(inZone)) return;
+      const isFull = bin.replicas >= bin.cap;
+      const lowest = penalties.get(bin.location) ?? Infinity;
+      if (Number(isFull) >= lowest) continue;
+      const penalty = 2 * countOnSameMachine(bin.store, stores) + Number(isFull);
+      if (penalty >= lowest || !isOnSeparateHost(bin.store, stores)) continue;
+      penalties.set(bin.location, penalty);
+      const fit = computeFit(slots, { voters: [...stores, bin.store], learners: [] });
+      if (best === undefined || (compareFits(fit, best.fit) || Number(isFull) - Number(best.isFull)) < 0)
+        best = { bin, fit, isFull };
+      if (penalty === 0 && --open === 0) break;
     }
-  };
-  /** Fills the machines evenly, and on each of them prefers stores below their cap. */
-  const takeByMachine = (inZone: (bin: Bin) => boolean): void => {
-    for (let sharing = 0; sharing < count; sharing++) {
-      const fits = (bin: Bin): boolean => countOnSameMachine(bin.store, toStores(chosen)) <= sharing;
-      take(inZone, (bin) => belowCap(bin) && fits(bin));
-      take(inZone, fits);
-    }
-  };
-  /** Takes one store at a time, from the locations with the lowest penalty that have one. */
-  const takeByPenalty = (inZone: (bin: Bin) => boolean): void => {
-    for (let before = -1; before < chosen.length && chosen.length < count;) {
-      const taken = (before = chosen.length);
-      const stores = toStores(chosen);
-      const penalties = new Map(
-        onePerLocation.filter(inZone).map((bin) => [bin.location, computePenalty(rules, [...stores, bin.store])]),
-      );
-      for (const penalty of [...new Set(penalties.values())].sort((a, b) => a - b)) {
-        takeByMachine((bin) => chosen.length === taken && penalties.get(bin.location) === penalty);
-      }
-    }
-  };
-  const addsZone = (bin: Bin): boolean => {
-    const stores = toStores(chosen);
-    return distinctValues([...stores, bin.store], spread) > distinctValues(stores, spread);
-  };
-  const addsZoneExcess = (bin: Bin): boolean => {
-    const stores = toStores(chosen);
-    return computeZoneExcess(rules, [...stores, bin.store]) > computeZoneExcess(rules, stores);
-  };
-  const belowCap = (bin: Bin): boolean => bin.replicas < bin.cap;
-  if (hasLeaderRules(rules)) {
-    const leaderBins = order.filter((bin) => leaderRank(rules, bin.store) === 0);
-    const leaderBin = leaderBins.find(belowCap) ?? leaderBins[0];
-    if (leaderBin !== undefined) chosen.push(leaderBin);
+    chosen.push(must(best, 'a free host').bin);
   }
-  const takeBest = hasRefinedRules(rules) ? takeByPenalty : takeByMachine;
-  takeBest(addsZone);
-  takeBest((bin) => !addsZoneExcess(bin));
-  takeBest(() => true);
   return chosen;
 }
 
@@ -191,15 +172,20 @@ function toStores(bins: readonly Bin[]): StoreRecord[] {
  */
 const balancingPassesMax = 16;
 
-/** Moves single replicas from stores above their share to stores below it, where hosts and zones allow. */
-function* balanceBins(placed: Bin[][], bins: readonly Bin[], rules: PlacementRules): Steps {
+/** Moves single replicas from stores above their share to stores below it, where the fit stays as good. */
+function* balanceBins(
+  placed: Bin[][],
+  reserved: readonly (readonly StoreRecord[])[],
+  bins: readonly Bin[],
+  slots: Slots,
+): Steps {
   let moved = true;
   for (let pass = 0; moved && pass < balancingPassesMax; pass++) {
     moved = false;
-    for (const chosen of placed) {
+    for (const [at, chosen] of placed.entries()) {
       yield Math.ceil(bins.length / 8);
       for (const [i, from] of chosen.entries()) {
-        const to = lessLoaded(chosen, from, bins, rules);
+        const to = lessLoaded(chosen, reserved[at] ?? [], from, bins, slots);
         if (to === null) continue;
         chosen[i] = to;
         from.replicas--;
@@ -210,26 +196,23 @@ function* balanceBins(placed: Bin[][], bins: readonly Bin[], rules: PlacementRul
   }
 }
 
-function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rules: PlacementRules): Bin | null {
-  const { spread } = rules;
+function lessLoaded(
+  chosen: readonly Bin[],
+  learners: readonly StoreRecord[],
+  from: Bin,
+  bins: readonly Bin[],
+  slots: Slots,
+): Bin | null {
   const others = toStores(chosen.filter((other) => other !== from));
-  const before = [...others, from.store];
-  const zones = distinctValues(before, spread);
-  const zoneExcess = computeZoneExcess(rules, before);
-  const penalty = computePenalty(rules, before);
-  const isPreferred = (store: StoreRecord): boolean => leaderRank(rules, store) === 0;
-  // The only replica on a store of the first leader rank may move only to another such store.
-  const isOnlyLeaderLocation = isPreferred(from.store) && !others.some(isPreferred);
+  const rate = ({ store }: Bin): Fit => computeFit(slots, { voters: [...others, store], learners });
+  let before: Fit | undefined;
   let best: Bin | null = null;
   for (const bin of bins) {
     const share = (bin.replicas + 1) / bin.load.weight;
     if (share > (from.replicas - 1) / from.load.weight || chosen.includes(bin)) continue;
     if (best !== null && share >= (best.replicas + 1) / best.load.weight) continue;
-    if (isOnlyLeaderLocation && !isPreferred(bin.store)) continue;
-    const after = [...others, bin.store];
-    if (!isOnSeparateHost(bin.store, others) || distinctValues(after, spread) < zones) continue;
-    if (countOnSameMachine(bin.store, others) > countOnSameMachine(from.store, others)) continue;
-    if (computeZoneExcess(rules, after) <= zoneExcess && computePenalty(rules, after) <= penalty) best = bin;
+    before ??= rate(from);
+    if (findRegression(before, rate(bin)) === null) best = bin;
   }
   return best;
 }

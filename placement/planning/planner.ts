@@ -2,8 +2,7 @@ import type { Logger } from '../../src/base/logger.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { PlanningContext } from './planning_context.js';
 import type { PlanningSettings } from './planning_settings.js';
-import { checkShard } from './checkers/check_shard.js';
-import { checkSplit } from './checkers/split_checker.js';
+import { checkShard, checkWithoutMoves } from './checkers/check_shard.js';
 import { BlockedShards } from './blocked_shards.js';
 import { type CheckResult, checkWork } from './checkers/check_result.js';
 import { checksPerTickMax, patrolPerTickMax, promptChecksMax, retriesPerTickMax } from '../limits.js';
@@ -11,7 +10,7 @@ import type { Steps } from '../paced_work.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { type ControllerOptions, OperatorController } from '../operators/controller.js';
-import { isMerge } from '../operators/operator.js';
+import { computePlanEffect, isMerge } from '../operators/operator.js';
 import { OperatorTable } from '../operators/operator_table.js';
 import { isPolicyMove } from '../operators/policy_moves.js';
 import { balanceLeaders } from './schedulers/balance_leaders.js';
@@ -27,6 +26,7 @@ import { addInFlight } from '../view/store_loads.js';
 import type { ExplainContext } from './explain.js';
 import { toKeySpan } from '../state/hex_spans.js';
 import type { KeyspaceSpan } from '../state/state_records.js';
+import { StorePools } from './store_pools.js';
 
 export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, PlanningSettings {
   readonly logger: Logger;
@@ -60,6 +60,7 @@ export class Planner {
   /** The shards whose repair is throttled by a concurrency limit. */
   readonly #waiting = new Set<number>();
   readonly #cursors = new SchedulerCursors();
+  readonly #pools = new StorePools();
   readonly #downStores = new Set<number>();
 
   constructor(options: PlannerOptions) {
@@ -69,7 +70,10 @@ export class Planner {
       ...options,
       table: this.table,
       finished: (operator) => {
-        this.#toCheck.set(operator.plan.shardId, true);
+        const { plan, state } = operator;
+        this.#toCheck.set(plan.shardId, true);
+        const bytes = state === 'success' ? (options.view.status(plan.shardId)?.approximateBytes ?? 0) : 0;
+        for (const storeId of computePlanEffect(plan).adds) options.view.disks.recordArrival(storeId, bytes);
         options.finished(operator);
       },
     });
@@ -84,7 +88,7 @@ export class Planner {
   /** Creates a planning context from the current view. */
   context(): PlanningContext {
     this.#cursors.refill();
-    return new PlanningContext(this.#options.view, this.table, this.#options, this.#cursors);
+    return new PlanningContext(this.#options.view, this.table, this.#options, this.#cursors, this.#pools);
   }
 
   /** Returns what explain.ts needs to explain the current decisions. */
@@ -218,8 +222,8 @@ export class Planner {
     const result = checkShard(context, shard);
     this.paused.delete(shardId);
     this.#act(shardId, result, context);
-    // A pause can be long, and the shard must not grow without bound meanwhile.
-    if (this.paused.has(shardId)) this.#act(shardId, checkSplit(context, shard), context);
+    // A pause can be long, and the shard needs its splits and its leader meanwhile.
+    if (this.paused.has(shardId)) this.#act(shardId, checkWithoutMoves(context, shard), context);
     return checkWork(result, loads.size);
   }
 

@@ -1,4 +1,4 @@
-import { getOrInsert } from '../../src/base/maps.js';
+import { appendTo, getOrInsert } from '../../src/base/maps.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -6,9 +6,13 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { type StoreLoad, storeLoads } from '../view/store_loads.js';
 import { machineName } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
-import { hasLabels, labelsText, locationPath, type PlacementRules, spreadLevels } from './rules/placement_rules.js';
+import { locationPath, type PlacementRules } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
-import { computeWorkLevels, type WorkLevels } from './work_levels.js';
+import { searchLayout } from './rules/search.js';
+import { findShortage } from './rules/shortage.js';
+import { classifyStore, compileSlots, mayHold, type Slots } from './rules/slots.js';
+import { StorePeers } from './store_peers.js';
+import { StorePools } from './store_pools.js';
 
 /** The input of checkers and schedulers. It is valid until the planner pauses. */
 export class PlanningContext {
@@ -21,16 +25,21 @@ export class PlanningContext {
   readonly loads: Map<number, StoreLoad>;
   /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
-  #workLevels: WorkLevels | undefined;
+  readonly #pools: StorePools;
+  #peers: StorePeers | undefined;
   #openStores: number | undefined;
   readonly #values = new Map<string, number>();
   readonly #machineCounts = new Map<string, number>();
+  readonly #classes = new Map<string, StoreLoad[][]>();
+  readonly #layouts = new Map<string, boolean>();
+  readonly #shortages = new Map<string, string | null>();
 
   constructor(
     view: ClusterView,
     operators: OperatorTable,
     { limits, sizes, isPaused = () => false }: PlanningSettings,
     cursors = new SchedulerCursors(),
+    pools = new StorePools(),
   ) {
     this.view = view;
     this.operators = operators;
@@ -39,10 +48,11 @@ export class PlanningContext {
     this.isPaused = isPaused;
     this.loads = storeLoads(view, operators);
     this.cursors = cursors;
+    this.#pools = pools;
   }
 
-  get workLevels(): WorkLevels {
-    return (this.#workLevels ??= computeWorkLevels(this.loads, this.sizes));
+  get peers(): StorePeers {
+    return (this.#peers ??= new StorePeers(this.#pools.read(this.view.state), this.loads, this.sizes));
   }
 
   /**
@@ -57,21 +67,45 @@ export class PlanningContext {
   }
 
   /** Counts the machines of the stores that can accept a voter. */
-  machineCount({ votersOn }: PlacementRules): number {
-    const key = labelsText(votersOn);
-    return getOrInsert(this.#machineCounts, key, () => this.#countDistinct(votersOn, machineName));
+  machineCount(slots: Slots): number {
+    return getOrInsert(this.#machineCounts, slots.votersId, () => this.#countDistinct(slots, machineName));
   }
 
   /** Counts the locations, down to a level of the spread, of the stores that can accept a voter. */
-  spreadValues(rules: PlacementRules, depth = 1): number {
-    const { votersOn } = rules;
-    const key = `${spreadLevels(rules).slice(0, depth).join()}/${labelsText(votersOn)}`;
-    const locate = (store: StoreRecord): string => locationPath(rules, store, depth);
-    return getOrInsert(this.#values, key, () => this.#countDistinct(votersOn, locate));
+  spreadValues(slots: Slots, depth = 1): number {
+    const locate = (store: StoreRecord): string => locationPath(slots.rules, store, depth);
+    return getOrInsert(this.#values, `${depth} ${slots.votersId}`, () => this.#countDistinct(slots, locate));
   }
 
-  #countDistinct(votersOn: PlacementRules['votersOn'], locate: (store: StoreRecord) => string): number {
-    const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
+  /** Groups the stores that the rules treat alike. */
+  classifyStores(slots: Slots): readonly (readonly StoreLoad[])[] {
+    return getOrInsert(this.#classes, `${slots.id} ${slots.pinned.join()}`, () => {
+      const classes = new Map<string | number, StoreLoad[]>();
+      for (const [storeId, load] of this.loads)
+        appendTo(classes, slots.pinned.includes(storeId) ? storeId : classifyStore(slots, load.store), load);
+      return [...classes.values()];
+    });
+  }
+
+  /** Whether the stores that can keep replicas have a layout at all. This spares each shard a vain search. */
+  hasLayout(slots: Slots): boolean {
+    return getOrInsert(this.#layouts, `${slots.id} ${slots.pinned.join()}`, () => {
+      const stores = [...this.loads.values()].flatMap(({ store, isDown }) =>
+        isDown || store.state === 'draining' ? [] : store,
+      );
+      return searchLayout(slots, stores) !== null;
+    });
+  }
+
+  /** See rules/shortage.ts. */
+  findShortage(rules: PlacementRules, leavingId = 0): string | null {
+    return getOrInsert(this.#shortages, `${leavingId} ${compileSlots(rules).id}`, () =>
+      findShortage(this.view, this.loads, rules, leavingId),
+    );
+  }
+
+  #countDistinct(slots: Slots, locate: (store: StoreRecord) => string): number {
+    const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && mayHold(slots, 'voter', l.store));
     return new Set(open.map(({ store }) => locate(store))).size;
   }
 }

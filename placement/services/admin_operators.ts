@@ -1,32 +1,32 @@
 import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { alreadyExists, failedPrecondition, operatorNotFound } from '../../src/model/wire_errors.js';
-import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
+import { isJointShard, mayMergeAt, replicaOn } from '../../src/model/shard_rules.js';
 import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
-import { holders } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
 import { leaderWaitMs, operatorWaitMs, replicaCountMax } from '../limits.js';
 import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
-import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
+import { addSteps, moveSteps, previewSteps, removeSteps } from '../operators/plans.js';
 import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
 import { describeAbsentStores, describeStep, mergeBlocker, type Step, stepEffect } from '../operators/step.js';
 import { toHexSpan } from '../state/hex_spans.js';
 import type { DesiredReplicas, OverrideChange, ReplicaRequest, ShardRecord } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
 import { findNeverRule } from '../planning/rules/leader_rank.js';
-import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
+import { labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { ChangeContext } from './changes.js';
 import { waitForShardLeader } from './first_reports.js';
 import type { OperatorResponse } from './operator_waits.js';
 import type { LeaderContext } from './unary.js';
-import { dependsOnOneZone, findSpreadLabel } from '../view/failure_domains.js';
-import { voterStores } from './zone_warnings.js';
-import { lostVoterVersion } from '../../src/model/cluster_version.js';
+import { judgeManualChange } from '../planning/manual_change.js';
+import { readLayout } from '../planning/rules/fit.js';
+import { ShardLayout } from '../planning/shard_layout.js';
+import { lifecycleVersion, lostVoterVersion } from '../../src/model/cluster_version.js';
 
 /**
  * Operators that administrators request.
@@ -45,12 +45,23 @@ const operatorIdsMax = 2 + replicaCountMax;
 
 type ChangeFor = (shard: ShardRecord) => RequestedChange;
 
+interface CheckedChange extends RequestedChange {
+  readonly warnings: string[];
+  readonly isUndone?: true;
+}
+
+interface StartOptions {
+  readonly partnerShardId?: number;
+  readonly voters?: VoterChange;
+  readonly force?: boolean | undefined;
+}
+
 /** Starts a requested operator. */
 export async function startOperator(
   ctx: ChangeContext<OperatorResponse>,
   shardId: number,
   changeFor: ChangeFor,
-  { partnerShardId = shardId, voters }: { readonly partnerShardId?: number; readonly voters?: VoterChange } = {},
+  { partnerShardId = shardId, voters, force }: StartOptions = {},
 ): Promise<OperatorResponse> {
   const { member } = ctx;
   member.state.shards.find(shardId);
@@ -60,7 +71,7 @@ export async function startOperator(
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
   // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
-  return begin(ctx, shard, checkChange(ctx, shard, changeFor));
+  return begin(ctx, shard, checkChange(ctx, shard, changeFor, force));
 }
 
 /** Gives connected followers time to catch up. They are behind for a moment after an election. */
@@ -75,7 +86,12 @@ async function waitForFollowers({ work, until }: LeaderContext, shardId: number,
 }
 
 /** @throws TypedFailure if the change is impossible or would do harm */
-function checkChange({ work: { view } }: LeaderContext, shard: ShardRecord, changeFor: ChangeFor): RequestedChange {
+function checkChange(
+  { work: { view, planner } }: LeaderContext,
+  shard: ShardRecord,
+  changeFor: ChangeFor,
+  force = false,
+): CheckedChange {
   const { shardId } = shard;
   if (view.findLiveLeader(shardId) === undefined) {
     rejectPrecondition('NO_LEADER', `no reachable store leads shard ${shardId}`);
@@ -84,7 +100,12 @@ function checkChange({ work: { view } }: LeaderContext, shard: ShardRecord, chan
   const change = changeFor(shard);
   const loss = findQuorumLoss(view, shard, toVoterChange(change));
   if (loss !== null) throw quorumAtRisk(shardId, loss);
-  return change;
+  const { undoneBecause, warnings } = judgeManualChange(planner.context(), shard, change);
+  if (undoneBecause === null) return { ...change, warnings };
+  const problem = `placement would undo this change of shard ${shardId} at once (${undoneBecause})`;
+  if (!force)
+    rejectPrecondition('WOULD_BE_UNDONE', `${problem}: choose another store, change the policy, or use --force`);
+  return { ...change, warnings: [...warnings, problem], isUndone: true };
 }
 
 function quorumAtRisk(shardId: number, { reason, storeIds }: QuorumLoss): TypedFailure {
@@ -97,10 +118,10 @@ function toVoterChange({ steps }: RequestedChange): VoterChange {
   return { promote, remove: computePlanEffect({ steps }).removes };
 }
 
-/** Returns the steps and the risks of a change, or rejects it as the change itself would be rejected. */
+/** Returns the steps and the risks of a change, or rejects it as a forced change would be rejected. */
 export async function planReplicaChange(
   ctx: LeaderContext,
-  { shardId, addStoreId, removeStoreId, learner }: PlanReplicaChangeRequest,
+  { shardId, addStoreId, removeStoreId, learner, force }: PlanReplicaChangeRequest,
 ): Promise<{ steps: string[]; warnings: string[] }> {
   const { view } = ctx.work;
   const added = addStoreId === 0 || learner ? [] : [addStoreId];
@@ -113,32 +134,16 @@ export async function planReplicaChange(
   let changeFor = moveReplica(ctx, removeStoreId, addStoreId);
   if (removeStoreId === 0) changeFor = addReplica(ctx, addStoreId, learner);
   else if (addStoreId === 0) changeFor = removeReplica(ctx, removeStoreId);
-  const plan = checkChange(ctx, shard, changeFor);
-  const { promote, remove } = toVoterChange(plan);
-  const before = voterStores(view, shard);
-  const after = [
-    ...before.filter(({ storeId }) => !remove.includes(storeId)),
-    ...promote.map((id) => view.state.stores.find(id)),
-  ];
-  const rules = view.effectiveRules(shard);
-  const label = findSpreadLabel(view.state, rules);
-  const warnings = promote
-    .filter((storeId) => !hasLabels(view.state.stores.find(storeId), rules.votersOn))
-    .map(
-      (storeId) => `store ${storeId} does not have ${labelsText(rules.votersOn)}, so the policy would move the replica`,
-    );
-  if (label !== null && dependsOnOneZone(after, label))
-    warnings.push(`the shard would lose its quorum with one ${label}`);
-  if (after.length < before.length && after.length < 3)
-    warnings.push('the shard would lose its quorum with any one store');
-  return { steps: plan.steps.map((step) => describeStep(step)), warnings };
+  const plan = checkChange(ctx, shard, changeFor, true);
+  const rejection = plan.isUndone && force !== true ? ['the change will be rejected without --force'] : [];
+  return { steps: plan.steps.map((step) => describeStep(step)), warnings: [...plan.warnings, ...rejection] };
 }
 
 /** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */
 async function begin(
   ctx: ChangeContext<OperatorResponse>,
   shard: ShardRecord,
-  change: RequestedChange,
+  change: CheckedChange,
 ): Promise<OperatorResponse> {
   const { member, work, caller } = ctx;
   const { controller } = work.planner;
@@ -147,7 +152,10 @@ async function begin(
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
   const desired = toDesiredReplicas(ctx, shard, change.request);
-  const toResponse = (): OperatorResponse => ({ operator: operatorToWire(operator, work.view) });
+  const warnings = change.warnings.length > 0 && { warnings: { values: change.warnings } };
+  const toResponse = (): OperatorResponse => ({
+    operator: { ...operatorToWire(operator, work.view), ...warnings },
+  });
   try {
     await Promise.all([
       desired.override && recordEndedOperators(ctx, shard.shardId),
@@ -253,7 +261,9 @@ function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number,
   if (!view.acceptsReplicas(store)) {
     rejectPrecondition('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
   }
-  if (!isOnSeparateHost(store, holders(ctx.work.view, shard, withoutStoreId))) {
+  const { voters, learners } = readLayout(view.state, shard);
+  const others = [...voters, ...learners].filter((other) => other.storeId !== withoutStoreId);
+  if (!isOnSeparateHost(store, others)) {
     const message = `store ${storeId} shares its host with another replica of shard ${shard.shardId}`;
     rejectPrecondition('HOST_TAKEN', message);
   }
@@ -297,18 +307,14 @@ export function moveReplica(ctx: LeaderContext, fromStoreId: number, toStoreId: 
   return (shard) => {
     const replica = presentOn(ctx, shard, fromStoreId);
     checkNewHolder(ctx, shard, toStoreId, fromStoreId);
-    if (replica.role === ReplicaRole.VOTER) {
-      const loads = storeLoads(ctx.work.view, ctx.work.planner.table);
-      return { kind: 'move-replica', steps: moveSteps(ctx.work.view, shard, fromStoreId, toStoreId, loads) };
-    }
-    return {
-      kind: 'move-replica',
-      steps: [
-        { kind: 'addLearner', storeId: toStoreId, replicaId: 0 },
-        { kind: 'removePeer', storeId: fromStoreId, replicaId: replica.replicaId },
-      ],
-      request: { addLearnerOn: toStoreId, removeLearnerOn: fromStoreId },
-    };
+    const context = ctx.work.planner.context();
+    const move = { kind: 'move-replica', steps: moveSteps(context.view, shard, fromStoreId, toStoreId, context.loads) };
+    if (replica.role === ReplicaRole.VOTER) return move;
+    // A learner that fills a slot of the policy needs no override, which would ask for a second one.
+    const spare = new ShardLayout(context, previewSteps(shard, move.steps)).listSpareLearners();
+    const isPinned = context.view.policyOf(shard).override?.learnerStoreIds.includes(fromStoreId) === true;
+    if (!isPinned && spare.length === 0) return move;
+    return { ...move, request: { addLearnerOn: toStoreId, removeLearnerOn: fromStoreId } };
   };
 }
 
@@ -378,6 +384,8 @@ export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFo
     const target = ctx.member.state.shards.find(targetShardId);
     const blocker = mergeBlocker(shard, target);
     if (blocker !== null) rejectPrecondition('NOT_MERGEABLE', blocker);
+    if (!mayMergeAt(shard, ctx.member.state.clusterVersion.active))
+      rejectPrecondition('NOT_MERGEABLE', `a merge of shards with learners needs cluster version ${lifecycleVersion}`);
     if (ctx.work.view.areSeparated(shard, target)) {
       const problem = `a boundary of a range or an override separates shards ${shard.shardId} and ${targetShardId}`;
       rejectPrecondition('NOT_MERGEABLE', `${problem}: change the policy, or remove the override`);

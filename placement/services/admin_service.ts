@@ -26,7 +26,6 @@ import { lockedShards } from '../operators/operator.js';
 import { findQuorumLoss } from '../operators/quorum_check.js';
 import { chooseReplicaCount } from '../leader/growth.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { storeLoads } from '../view/store_loads.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import {
   addReplica,
@@ -65,7 +64,7 @@ import {
 import { waitForLeaderCount, waitForStoreReports } from './first_reports.js';
 import { awaitOutcome, waitOperator } from './operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
-import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
+import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
 import { getPolicy } from './policy_service.js';
 import { checkRevisionVersion, removeRange, setPolicy, setRange } from './policy_edits.js';
 import { getPolicyStatus, locateKey } from './policy_status.js';
@@ -236,36 +235,41 @@ function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall>
       finish: awaitOutcome,
     }),
     addReplica: serveChange(member, methods.addReplica, {
-      apply: async ({ shardId, storeId, learner }, ctx) => {
+      apply: async ({ shardId, storeId, learner, force }, ctx) => {
         await waitForHeartbeat(ctx, storeId);
         return startOperator(ctx, shardId, addReplica(ctx, storeId, learner), {
+          force,
           voters: { promote: learner ? [] : [storeId], remove: [] },
         });
       },
       finish: awaitOutcome,
     }),
     moveReplica: serveChange(member, methods.moveReplica, {
-      apply: async ({ shardId, fromStoreId, toStoreId }, ctx) => {
+      apply: async ({ shardId, fromStoreId, toStoreId, force }, ctx) => {
         await waitForHeartbeat(ctx, toStoreId);
         return startOperator(ctx, shardId, moveReplica(ctx, fromStoreId, toStoreId), {
+          force,
           voters: { promote: [toStoreId], remove: [fromStoreId] },
         });
       },
       finish: awaitOutcome,
     }),
     removeReplica: serveChange(member, methods.removeReplica, {
-      apply: ({ shardId, storeId }, ctx) =>
-        startOperator(ctx, shardId, removeReplica(ctx, storeId), { voters: { promote: [], remove: [storeId] } }),
+      apply: ({ shardId, storeId, force }, ctx) =>
+        startOperator(ctx, shardId, removeReplica(ctx, storeId), { force, voters: { promote: [], remove: [storeId] } }),
       finish: awaitOutcome,
     }),
     planReplicaChange: atLeader(member, methods.planReplicaChange, (request, ctx) => planReplicaChange(ctx, request)),
     promoteLearner: serveChange(member, methods.promoteLearner, {
-      apply: ({ shardId, storeId }, ctx) =>
-        startOperator(ctx, shardId, promoteLearner(ctx, storeId), { voters: { promote: [storeId], remove: [] } }),
+      apply: ({ shardId, storeId, force }, ctx) =>
+        startOperator(ctx, shardId, promoteLearner(ctx, storeId), {
+          force,
+          voters: { promote: [storeId], remove: [] },
+        }),
       finish: awaitOutcome,
     }),
     transferLeader: serveChange(member, methods.transferLeader, {
-      apply: ({ shardId, storeId }, ctx) => startOperator(ctx, shardId, transferLeader(ctx, storeId)),
+      apply: ({ shardId, storeId, force }, ctx) => startOperator(ctx, shardId, transferLeader(ctx, storeId), { force }),
       finish: awaitOutcome,
     }),
     releaseShard: serveChange(member, methods.releaseShard, {
@@ -317,6 +321,8 @@ async function makeKeyspace(ctx: ChangeContext<NewKeyspace>, request: CreateKeys
   checkPolicyFits(member, rules);
   const ranges = await member.paced.run(checkRanges(readRanges(request.ranges), partitioning));
   const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges));
+  const contradiction = await member.paced.run(findNewContradiction(name, resolved));
+  if (contradiction !== null) rejectPrecondition('RULES_CONFLICT', contradiction);
   const overrides = checkOverrides(member.state, request.overrides?.overrides ?? [], partitioning);
   if (overrides.length > 0) requireClusterVersion(member.state, rangePolicyVersion, 'a keyspace with overrides');
   const spec = withRanges(basic, resolved, overrides);
@@ -430,7 +436,7 @@ async function drainStore(
 /** Rejects a drain that could never finish. */
 function checkDrain({ member, work }: LeaderContext, storeId: number): void {
   member.state.stores.find(storeId);
-  const rejection = findDrainError(work.view, storeLoads(work.view, work.planner.table), storeId);
+  const rejection = findDrainError(work.planner.context(), storeId);
   if (rejection !== null) throw new TypedFailure(rejection);
 }
 

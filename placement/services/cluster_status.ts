@@ -1,4 +1,3 @@
-import { must } from '../../src/base/assert.js';
 import { plural } from '../../src/base/plural.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import { findSingleCopyWarnings } from '../leader/growth.js';
@@ -6,7 +5,6 @@ import type { LeaderWork } from '../leader/leader_work.js';
 import { listedIssuesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark, type SlowMark } from '../state/slow_marks.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
@@ -21,9 +19,9 @@ import { findFailingOperators, findHangingOperators } from './operator_issues.js
 import type { ClockReport, LinkReport } from '../../src/gen/skerry/v1/placement.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
-import { findPolicyWarnings } from './policy_warnings.js';
-import { namePolicy } from '../planning/rules/shard_policy.js';
 import { findLabelWarnings } from '../leader/label_changes.js';
+import { findBlockedIssues, findPolicyWarnings } from './policy_warnings.js';
+import { formatSize } from '../../src/base/format_size.js';
 
 /** The sums over all shards that the status needs. */
 interface ShardCounts {
@@ -110,7 +108,8 @@ function judgeHealth(
           ...findSlowStoreWarnings(work),
           ...findLabelWarnings(work.events, state, options.runtime.wallMs()),
           ...findZoneWarnings(work.view),
-          ...findPolicyWarnings(work.view),
+          ...findPolicyWarnings(work.view, work.planner.blocked),
+          ...findCapacityWarnings(work.view),
           ...findLimitWarnings(work),
           ...findOrphanWarnings(work),
           ...findFailingOperators(work.planner.table, work.view.nowMs, (id) => state.shards.get(id) !== undefined),
@@ -140,6 +139,15 @@ function findSlowStoreWarnings({ view }: LeaderWork): HealthWarning[] {
       problem: `store ${mark.storeId} was slow (${mark.cause}), and stays marked until it has been stable for a while`,
       command: `skerry events --store ${mark.storeId}`,
     };
+  });
+}
+
+function findCapacityWarnings(view: LeaderWork['view']): HealthWarning[] {
+  return view.state.stores.withoutTombstones().flatMap(({ storeId }) => {
+    const { usedBytes = 0, capacityBytes = 0 } = view.report(storeId) ?? {};
+    if (capacityBytes === 0 || usedBytes <= capacityBytes || view.isDown(storeId)) return [];
+    const use = `store ${storeId} uses ${formatSize(usedBytes)}, more than its capacity of ${formatSize(capacityBytes)}`;
+    return { problem: `${use}: add a store, or raise capacity_bytes`, command: 'skerry store list' };
   });
 }
 
@@ -205,25 +213,7 @@ function findShardIssues({
     const more = plural(inconsistent.size - listedIssuesMax, 'more shard has', 'more shards have');
     add(`${more} replicas that differ`, 'skerry shard verify --all');
   }
-  // A throttled repair is not an issue, because it will start eventually.
-  for (const shardId of takeListed(blocked.stuck).sort((a, b) => a - b)) {
-    const { desired, blocker } = must(blocked.get(shardId), 'a blocked shard');
-    const reason = `${desired.reason}; ${describeBlockingReason(blocker, view.nowMs)}`;
-    add(`${nameShard(view, shardId)}: ${reason}`, `skerry shard why ${shardId}`);
-  }
-  if (blocked.stuck.size > listedIssuesMax) {
-    const more = plural(blocked.stuck.size - listedIssuesMax, 'more shard is', 'more shards are');
-    add(`${more} waiting for repair`, 'skerry operator list');
-  }
-  return [...found, ...findHangingOperators(table, view.nowMs)];
-}
-
-/** Also names the shard's range, if it is in one. */
-function nameShard(view: LeaderWork['view'], shardId: number): string {
-  const shard = view.state.shards.get(shardId);
-  const policy = shard && view.policyOf(shard);
-  if (shard === undefined || policy?.range === undefined) return `shard ${shardId}`;
-  return `shard ${shardId} (${namePolicy(policy, view.state.keyspaces.find(shard.keyspaceId).name)})`;
+  return [...found, ...findBlockedIssues(view, blocked), ...findHangingOperators(table, view.nowMs)];
 }
 
 function takeListed<T>(items: Iterable<T>): T[] {

@@ -23,7 +23,7 @@ import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failu
 import type { ChangeContext } from './changes.js';
 import { readRanges } from './encoded_ranges.js';
 import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
-import { checkPolicy, checkPolicyFits, checkRangeRules } from './rule_checks.js';
+import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
 import { findWildcardHint } from './policy_status.js';
 import { checkKeys, checkRanges } from './range_checks.js';
 import { catchUp, type LeaderContext, timeoutError, type UnaryContext } from './unary.js';
@@ -139,9 +139,12 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
   const { rules = old.base, ranges: requested } = edit(keyspace);
   const ranges = requested ? await paced.run(checkRanges(requested, partitioning)) : keyspace.ranges;
   const resolved = await paced.run(checkRangeRules(member, name, rules, ranges));
+  const contradiction = await paced.run(findNewContradiction(name, resolved, old));
+  if (contradiction !== null && !request.plan) rejectPrecondition('RULES_CONFLICT', contradiction);
   const found = await paced.run(comparePolicies(old, resolved));
   const differences = describeDifferences(found);
   const changes = [
+    ...(contradiction === null ? [] : [`the policy would be rejected, because ${contradiction}`]),
     ...(await paced.run(planPolicy(work.planner.context(), keyspace, resolved))),
     ...describeKept(member.state, keyspace, requested === undefined ? 'kept' : ranges),
     ...listWildcards(found),

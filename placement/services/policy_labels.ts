@@ -12,6 +12,7 @@ import {
 } from '../planning/rules/placement_rules.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectPrecondition } from '../typed_failure.js';
+import { compileSlots, mayHold } from '../planning/rules/slots.js';
 
 /*
  * Checks a policy against the labels of the stores. A mistake in these rules would otherwise go unnoticed
@@ -44,7 +45,7 @@ export function checkLeaderLabels(stores: readonly StoreRecord[], rules: Placeme
   for (const on of preferences) requireStore(stores, on, 'leader');
   for (const { on } of rules.neverLead?.selectors ?? []) requireStore(stores, on, 'never_lead');
   if (rules.votersOn.length > 0) requireStore(stores, rules.votersOn, 'on');
-  const voters = stores.filter((store) => hasLabels(store, rules.votersOn));
+  const voters = stores.filter((store) => mayHold(compileSlots(rules), 'voter', store));
   if (voters.every((store) => leaderRank(rules, store) === neverRank)) {
     rejectPrecondition('NO_LEADER_PLACE', 'never_lead matches every store that may hold voters: let some of them lead');
   }
@@ -53,7 +54,7 @@ export function checkLeaderLabels(stores: readonly StoreRecord[], rules: Placeme
     if (ranks.includes(rank)) continue;
     let cause = 'an earlier preference matches its stores; list the narrower one first';
     if (ranks.length === 0)
-      cause = `voters must be on stores with ${labelsText(rules.votersOn)}; change one of the rules`;
+      cause = `voters must be ${rules.locations ? 'in their locations' : `on stores with ${labelsText(rules.votersOn)}`}; change one of the rules`;
     else if (ranks.every((found) => found === neverRank))
       cause = 'never_lead matches its stores; change one of the rules';
     rejectPrecondition('RULES_CONFLICT', `the leader preference ${labelsText(on)} can have no effect: ${cause}`);

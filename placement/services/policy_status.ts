@@ -19,7 +19,6 @@ import type { Steps } from '../paced_work.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { describeRules } from '../planning/rules/describe_rules.js';
 import { hasLeaderRules } from '../planning/rules/leader_rank.js';
-import { hasLabels } from '../planning/rules/placement_rules.js';
 import { type ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_policy.js';
 import { findSpanPolicy, namePolicy } from '../planning/rules/shard_policy.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
@@ -31,6 +30,7 @@ import { readKeyField } from './key_field.js';
 import { computeRevision, summarizeRules } from './policy_diff.js';
 import { describeUnmet } from './policy_warnings.js';
 import { type LeaderContext, timeoutError } from './unary.js';
+import { compileSlots, mayHold } from '../planning/rules/slots.js';
 
 /**
  * Reports whether keys are stored as their policy requires. It examines the shards themselves, because the
@@ -145,6 +145,8 @@ function judgeShard({ view, planner: { blocked, paused, table } }: LeaderWork, s
     return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}; its move is paused` };
   const stuck = blocked.stuck.has(shardId) ? blocked.get(shardId) : undefined;
   if (stuck === undefined) return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}` };
+  if (stuck.shortage !== undefined)
+    return { state: PolicyState.BLOCKED, detail: `shard ${shardId} ${stuck.shortage.text}` };
   const cause = describeBlockingReason(stuck.blocker, view.nowMs);
   return { state: PolicyState.BLOCKED, detail: `shard ${shardId}: ${stuck.desired.reason}; ${cause}` };
 }
@@ -154,9 +156,9 @@ function findUnfinishedMove(view: ClusterView, shard: ShardRecord): string | nul
   const { rules, override } = view.policyOf(shard);
   for (const { storeId, role } of shard.replicas) {
     const store = view.state.stores.get(storeId);
-    if (role === ReplicaRole.VOTER || store === undefined || hasLabels(store, rules.votersOn)) continue;
+    if (role === ReplicaRole.VOTER || store === undefined || mayHold(compileSlots(rules), 'voter', store)) continue;
     const mayLearn =
-      override?.learnerStoreIds.includes(storeId) === true || rules.learners.some(({ on }) => hasLabels(store, on));
+      override?.learnerStoreIds.includes(storeId) === true || mayHold(compileSlots(rules), 'learner', store);
     if (role !== ReplicaRole.LEARNER || !mayLearn) return `store ${storeId} still has a replica`;
   }
   const isLeaderKnown = (view.findLeader(shard.shardId)?.leaderStoreId ?? 0) !== 0;

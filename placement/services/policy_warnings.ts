@@ -1,14 +1,17 @@
 import { plural } from '../../src/base/plural.js';
 import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import { listedIssuesMax } from '../limits.js';
-import { findUnmetRule, namePolicy } from '../planning/rules/shard_policy.js';
+import { findUnmetRule, namePolicy, type ShardPolicy } from '../planning/rules/shard_policy.js';
 import type { ClusterView } from '../view/cluster_view.js';
+import { must } from '../../src/base/assert.js';
+import type { BlockedShards } from '../planning/blocked_shards.js';
+import { describeBlockingReason } from '../planning/blocking_reason.js';
 
 /**
  * Warns of ranges and overrides that are not met yet, and of overrides that lower the number of voters. A
- * rule that cannot be met also blocks its shards, which is a health issue.
+ * rule that cannot be met is left to findBlockedIssues().
  */
-export function findPolicyWarnings(view: ClusterView): HealthWarning[] {
+export function findPolicyWarnings(view: ClusterView, blocked: BlockedShards): HealthWarning[] {
   const unmet: HealthWarning[] = [];
   const lowered: HealthWarning[] = [];
   let unmetCount = 0;
@@ -18,7 +21,7 @@ export function findPolicyWarnings(view: ClusterView): HealthWarning[] {
     for (const shardIds of totals.unmet.values()) {
       if (unmet.length === listedIssuesMax) break;
       const [shardId = 0] = shardIds;
-      const policy = describeUnmet(view, shardId);
+      const policy = blocked.stuck.has(shardId) ? null : describeUnmet(view, shardId);
       if (policy === null) continue;
       const shards = `${plural(shardIds.size, 'shard does', 'shards do')} not meet the policy of ${policy.name} yet`;
       unmet.push({
@@ -49,4 +52,28 @@ export function describeUnmet(view: ClusterView, shardId: number): { name: strin
   return problem === null
     ? null
     : { name: namePolicy(policy, view.state.keyspaces.find(shard.keyspaceId).name), problem };
+}
+
+/** Names the first few causes that block shards. A throttled repair is none, because it will start. */
+export function findBlockedIssues(view: ClusterView, blocked: BlockedShards): HealthWarning[] {
+  const groups: { shardId: number; size: number }[] = [];
+  for (const shardIds of blocked.causes.values()) {
+    const [shardId = 0] = shardIds;
+    if (groups.push({ shardId, size: shardIds.size }) === listedIssuesMax) break;
+  }
+  groups.sort((a, b) => a.shardId - b.shardId);
+  const issues = groups.map(({ shardId, size }) => {
+    const { desired, blocker, shortage } = must(blocked.get(shardId), 'a blocked shard');
+    const shard = view.state.shards.get(shardId);
+    const policy: Partial<ShardPolicy> = shard === undefined ? {} : view.policyOf(shard);
+    const name = namePolicy(policy, view.state.keyspaces.get(shard?.keyspaceId ?? 0)?.name ?? '');
+    const command = `skerry shard why ${shardId}`;
+    if (shortage !== undefined)
+      return { problem: `${plural(size, 'shard')} cannot meet the policy: ${name} ${shortage.text}`, command };
+    const subject = policy.range === undefined ? `shard ${shardId}` : `shard ${shardId} (${name})`;
+    return { problem: `${subject}: ${desired.reason}; ${describeBlockingReason(blocker, view.nowMs)}`, command };
+  });
+  const rest = blocked.stuck.size - groups.reduce((sum, { size }) => sum + size, 0);
+  const problem = `${plural(rest, 'more shard is', 'more shards are')} waiting for repair`;
+  return rest === 0 ? issues : [...issues, { problem, command: 'skerry operator list' }];
 }

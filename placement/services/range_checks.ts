@@ -18,6 +18,7 @@ import { endsEarlier, type HexSpan, isBeforeEnd, toHexSpan, toKeySpan } from '..
 import type { OverrideSpan, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
 import { readKeyField } from './key_field.js';
+import { identifyFields } from '../planning/rules/rule_ids.js';
 
 /** Decoding and checking a range costs about as much as this many visits to a shard. */
 const workPerRange = 8;
@@ -42,12 +43,12 @@ export function* checkRanges(ranges: Iterable<RangePolicy>, partitioning: Partit
       rejectArgument('ranges', 'TOO_MANY_RANGES', `a policy can have at most ${rangesMax} ranges: use wider prefixes`);
     const span = checkKeys(range, `range ${list.length + 1} of the policy`);
     const named = checkFields(readRangeRules(range), span);
-    const text = JSON.stringify(named);
-    const position = positions.get(text) ?? rules.push(named) - 1;
-    positions.set(text, position);
+    const id = identifyFields(named);
+    const position = positions.get(id) ?? rules.push(named) - 1;
+    positions.set(id, position);
     const { start, end } = toHexSpan(span);
     list.push({ start, end, rules: position });
-    bytes += start.length + end.length + text.length;
+    bytes += start.length + end.length + JSON.stringify(named).length;
     checkRuleCount(rules.length);
     if (bytes > rangeBytesMax) rejectLargeRanges();
     yield workPerRange;

@@ -1,6 +1,6 @@
 import { rangePolicyName } from '../../src/model/range_policy.js';
-import { leaderPolicyVersion, rangePolicyVersion } from '../../src/model/cluster_version.js';
-import { hasRefinedRules, refinedRulesName } from '../../src/model/placement_policy.js';
+import { leaderPolicyVersion, rangePolicyVersion, slotRulesVersion } from '../../src/model/cluster_version.js';
+import { hasRefinedRules, hasSlotRules, refinedRulesName, slotRulesName } from '../../src/model/placement_policy.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
 import type { LabelRule, PlacementPolicy } from '../../src/gen/skerry/v1/admin.js';
 import {
@@ -21,6 +21,9 @@ import { rejectArgument } from '../typed_failure.js';
 import { checkRangeSpace, checkRuleCount } from './range_checks.js';
 import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
 import { requireClusterVersion } from './version_check.js';
+import { findContradiction } from '../planning/rules/contradictions.js';
+import { compileSlots } from '../planning/rules/slots.js';
+import { namePolicy } from '../planning/rules/shard_policy.js';
 
 /**
  * Resolves a policy, and checks the rules that each of its ranges has after inheritance.
@@ -69,7 +72,48 @@ export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules
     rejectArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
   }
   for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);
-  return { voters, votersOn, spread, spreadOver, leaderOn, learners, ...checkRefinedRules(policy, spread) };
+  return {
+    voters,
+    votersOn,
+    spread,
+    spreadOver,
+    leaderOn,
+    learners,
+    ...checkRefinedRules(policy, spread),
+    ...checkLocations(policy),
+  };
+}
+
+function checkLocations({ locations, voters }: PlacementPolicy): Partial<PlacementRules> {
+  if (locations === undefined || locations.rules.length === 0) return {};
+  if (locations.rules.some(({ count, on }) => count < 1 || on.length === 0))
+    rejectArgument('policy.locations', 'LOCATIONS_INVALID', 'each location needs a count of at least 1, and a label');
+  const total = locations.rules.reduce((sum, { count }) => sum + count, 0);
+  if (total > voters) {
+    const message = `the locations ask for ${total} voters, but there are ${voters}: raise voters, or change locations`;
+    rejectArgument('policy.locations', 'LOCATIONS_INVALID', message);
+  }
+  for (const { on } of locations.rules) checkLabels(on);
+  return { locations };
+}
+
+/**
+ * Describes the first rules of a policy that contradict each other, or returns null. Rules that the keyspace
+ * already has pass, so that they do not prevent other edits.
+ */
+export function* findNewContradiction(
+  name: string,
+  policy: ResolvedPolicy,
+  stored?: ResolvedPolicy,
+): Steps<string | null> {
+  const known = new Set([...(stored?.distinct.keys() ?? [])].map((rules) => compileSlots(rules).id));
+  for (const [rules, range] of policy.distinct) {
+    const problem = known.has(compileSlots(rules).id) ? null : findContradiction(rules);
+    if (problem !== null)
+      return `the rules of ${namePolicy({ range }, name)} contradict each other: ${problem}; change one of them`;
+    yield 1;
+  }
+  return null;
 }
 
 /** Returns the rules of cluster version 6 that the policy has. Empty lists are omitted. */
@@ -109,6 +153,7 @@ function checkRefinedRules(policy: PlacementPolicy, spread: string): Partial<Pla
 /** @throws TypedFailure FailedPrecondition if the cluster's version or labels do not fit the rules */
 export function checkPolicyFits({ state }: PlacementMember, rules: PlacementRules): void {
   if (hasRefinedRules(rules)) requireClusterVersion(state, leaderPolicyVersion, refinedRulesName);
+  if (hasSlotRules(rules)) requireClusterVersion(state, slotRulesVersion, slotRulesName);
   const stores = [...state.stores.all()].filter((store) => store.state !== 'tombstone');
   checkSpreadLabels(stores, rules);
   checkLeaderLabels(stores, rules);
@@ -118,8 +163,16 @@ function fits(text: string): boolean {
   return text !== '' && Buffer.byteLength(text, 'utf8') <= labelBytesMax;
 }
 
+/** Thousands of ranges can inherit one long list, which is checked once. */
+const checkedLabels = new WeakSet<readonly LabelRule[]>();
+
 function checkLabels(rules: readonly LabelRule[]): void {
-  for (const { key, values } of rules) {
+  if (checkedLabels.has(rules)) return;
+  for (const rule of rules) {
+    const { key } = rule;
+    const { values } = rule.excluded ?? rule;
+    if (rule.excluded !== undefined && rule.values.length > 0)
+      rejectArgument('policy', 'LABEL_INVALID', 'a label rule has either values or excluded values: remove one list');
     if (!fits(key) || values.length === 0 || !values.every(fits)) {
       rejectArgument(
         'policy',
@@ -130,4 +183,5 @@ function checkLabels(rules: readonly LabelRule[]): void {
   }
   if (rules.length > labelsPerStoreMax)
     rejectArgument('policy', 'TOO_MANY_LABELS', `a rule can have at most ${labelsPerStoreMax} labels`);
+  checkedLabels.add(rules);
 }

@@ -1,19 +1,13 @@
 import { plural } from '../../src/base/plural.js';
 import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { distinctValues } from '../planning/isolation.js';
-import { hasLabels, labelsText } from '../planning/rules/placement_rules.js';
-import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { findSpreadLabel, zonesMin } from '../view/failure_domains.js';
 import { namePolicy } from '../planning/rules/shard_policy.js';
+import { compileSlots, mayHold } from '../planning/rules/slots.js';
 
 /** The number of keyspaces that get a warning. */
 const listedKeyspacesMax = 5;
-
-export function voterStores({ state }: ClusterView, { replicas }: ShardRecord): StoreRecord[] {
-  return replicas.flatMap(({ role, storeId }) => (role === ReplicaRole.VOTER ? (state.stores.get(storeId) ?? []) : []));
-}
 
 /** Warns of keyspaces in which one zone holds a quorum that could be spread. */
 export function findZoneWarnings(view: ClusterView): HealthWarning[] {
@@ -39,10 +33,10 @@ export function findDrainWarnings(view: ClusterView, storeId: number): string[] 
   const safeRules = new Set<string>();
   for (const keyspace of view.state.keyspaces.all()) {
     for (const [rules, range] of view.keyspacePolicy(keyspace.keyspaceId).distinct) {
-      const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
+      const name = compileSlots(rules).votersId;
       if (rules.voters < zonesMin || safeRules.has(name)) continue;
       const label = findSpreadLabel(view.state, rules);
-      const eligible = others.filter((store) => hasLabels(store, rules.votersOn));
+      const eligible = others.filter((store) => mayHold(compileSlots(rules), 'voter', store));
       if (label === null || distinctValues(eligible, label) >= zonesMin) safeRules.add(name);
       else warnings.push(`${namePolicy({ range }, keyspace.name)} would lose its quorum with one ${label}`);
       if (warnings.length === listedKeyspacesMax) return warnings;

@@ -115,7 +115,7 @@ export class ClusterView {
   /** The total size and load of the shards on each store. Only the view changes it. */
   readonly usage = new StoreUsage();
   readonly #clocks = new WallClocks();
-  readonly #disks = new DiskPressure();
+  readonly disks = new DiskPressure();
   readonly #flapping = new FlappingStores();
   /** The policy that a dry run tries out. */
   #dryRun: { readonly keyspaceId: number; readonly policy: ResolvedPolicy } | null = null;
@@ -173,7 +173,7 @@ export class ClusterView {
   trackStore(storeId: number): void {
     if (this.state.wasRemoved(storeId)) {
       this.slowStores.forget(storeId);
-      this.#disks.forget(storeId);
+      this.disks.forget(storeId);
       this.#clocks.forget(storeId);
     }
     if (!this.#firstSeenMs.has(storeId)) this.#firstSeenMs.set(storeId, this.#now);
@@ -186,7 +186,7 @@ export class ClusterView {
     if (!this.#observations.has(storeId)) this.#noteFirstReport();
     this.#observations.set(storeId, { report, atMs: this.#now, heardAtMs: this.#now, sessionEndedAtMs: null });
     this.#links = null;
-    this.#disks.recordReport(storeId, report, this.usage.on(storeId).bytes, this.#now);
+    this.disks.recordReport(storeId, report, this.usage.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
     return this.#recordQuarantines(storeId, report);
   }
@@ -527,14 +527,14 @@ export class ClusterView {
   /** The bytes that the store can use, or 0 if that is not known. */
   capacityBytes(storeId: number): number {
     const report = this.report(storeId);
-    return report === undefined ? 0 : this.#disks.capacityBytes(storeId, report);
+    return report === undefined ? 0 : this.disks.capacityBytes(storeId, report);
   }
 
   /** Whether replicas should move off the store's disk. `replicaBytes` excludes those that are leaving. */
   needsDiskRelief(storeId: number, replicaBytes: number): boolean {
     const report = this.isConnected(storeId) ? this.report(storeId) : undefined;
     const bytes = { now: this.usage.on(storeId).bytes, planned: replicaBytes };
-    return report !== undefined && this.#disks.needsRelief(storeId, report, bytes, this.#now);
+    return report !== undefined && this.disks.needsRelief(storeId, report, bytes, this.#now);
   }
 
   /** Whether the store's disk has stalled for so long that the store has given up its leaderships. */

@@ -8,7 +8,12 @@ interface DiskHistory {
   lastFull: { readonly usedBytes: number; readonly atMs: number } | null;
   /** The recent maximum of the size of the store's replicas. */
   peak: { readonly bytes: number; readonly atMs: number };
+  /** The bytes of the copies that ended in this period of `arrivalPeriodMs`, and in the one before. */
+  arrived: { bytes: number; readonly earlierBytes: number; readonly sinceMs: number };
 }
+
+/** Longer than a store needs to measure and report the space that a new replica takes. */
+const arrivalPeriodMs = 10_000;
 
 /** Tracks which disks are too full, for the scheduler that moves replicas off them. */
 export class DiskPressure {
@@ -16,8 +21,15 @@ export class DiskPressure {
 
   /** `replicaBytes` is the size of the store's replicas, as their leaders estimate it. */
   recordReport(storeId: number, { diskFull, usedBytes }: StoreReport, replicaBytes: number, nowMs: number): void {
-    const disk = this.#disks.get(storeId) ?? { fullSinceMs: null, lastFull: null, peak: { bytes: 0, atMs: nowMs } };
+    const disk = this.#disks.get(storeId) ?? {
+      fullSinceMs: null,
+      lastFull: null,
+      peak: { bytes: 0, atMs: nowMs },
+      arrived: { bytes: 0, earlierBytes: 0, sinceMs: nowMs },
+    };
     this.#disks.set(storeId, disk);
+    if (nowMs - disk.arrived.sinceMs >= arrivalPeriodMs)
+      disk.arrived = { bytes: 0, earlierBytes: disk.arrived.bytes, sinceMs: nowMs };
     const wasFullForLong = this.#isFullForLong(disk, nowMs);
     disk.fullSinceMs = diskFull ? (disk.fullSinceMs ?? nowMs) : null;
     if (diskFull && wasFullForLong) disk.lastFull = { usedBytes, atMs: nowMs };
@@ -34,6 +46,18 @@ export class DiskPressure {
   capacityBytes(storeId: number, report: StoreReport): number {
     const usedWhenFull = this.#disks.get(storeId)?.lastFull?.usedBytes ?? 0;
     return usedWhenFull === 0 ? report.capacityBytes : Math.min(report.capacityBytes, usedWhenFull);
+  }
+
+  recordArrival(storeId: number, bytes: number): void {
+    const disk = this.#disks.get(storeId);
+    if (disk !== undefined) disk.arrived.bytes += bytes;
+  }
+
+  /** The rest of the store's capacity. It counts recent copies, which the report may not show yet. */
+  freeBytes(storeId: number, report: StoreReport | undefined): number {
+    if (report === undefined || report.capacityBytes === 0 || report.usedBytes === 0) return Infinity;
+    const { bytes = 0, earlierBytes = 0 } = this.#disks.get(storeId)?.arrived ?? {};
+    return report.capacityBytes - report.usedBytes - bytes - earlierBytes;
   }
 
   /**

@@ -1,8 +1,9 @@
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { distinctValues, hostLabel, largestShare, machineName } from '../planning/isolation.js';
-import { hasLabels, type PlacementRules, spreadDefault } from '../planning/rules/placement_rules.js';
+import { type PlacementRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
+import { compileSlots, mayHold } from '../planning/rules/slots.js';
 
 /** With fewer zones, one of them always holds at least half of the voters. */
 export const zonesMin = 3;
@@ -10,8 +11,10 @@ export const zonesMin = 3;
 /**
  * Returns the label over which the stores allow a safe spread, or null. It replaces one that no store has.
  */
-export function findSpreadLabel(state: ClusterState, { spread, votersOn }: PlacementRules): string | null {
-  const stores = [...state.stores.all()].filter((store) => store.state === 'up' && hasLabels(store, votersOn));
+export function findSpreadLabel(state: ClusterState, rules: PlacementRules): string | null {
+  const { spread } = rules;
+  const slots = compileSlots(rules);
+  const stores = [...state.stores.all()].filter((store) => store.state === 'up' && mayHold(slots, 'voter', store));
   const label = stores.some(({ labels }) => labels.some(({ key }) => key === spread)) ? spread : spreadDefault;
   return distinctValues(stores, label) >= zonesMin ? label : null;
 }

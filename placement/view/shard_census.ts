@@ -3,7 +3,7 @@ import type { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import type { ReplicaProgress, ShardReport } from '../../src/gen/skerry/v1/placement.js';
 import { sliceWorkMax } from '../limits.js';
 import { finish, type Steps } from '../paced_work.js';
-import { labelsText, type PlacementRules } from '../planning/rules/placement_rules.js';
+import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import { findUnmetRule, type ShardPolicy } from '../planning/rules/shard_policy.js';
 import type { HexSpan } from '../state/hex_spans.js';
@@ -13,6 +13,7 @@ import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_re
 import type { LeaderTable, ShardLeader } from './leader_table.js';
 import { dependsOnOneZone, findDependentMachines, findSharedMachine, findSpreadLabel } from './failure_domains.js';
 import { countMissingCopies } from './missing_copies.js';
+import { compileSlots } from '../planning/rules/slots.js';
 
 interface CountedStatus extends Pick<ShardReport, 'approximateBytes' | 'approximateKeys' | 'sizeKnown' | 'mirror'> {
   readonly progress: readonly ReplicaProgress[];
@@ -236,7 +237,7 @@ export class ShardCensus {
   #findSpreadLabel(rules: PlacementRules): string | null {
     let label = this.#spreadLabelsByRules.get(rules);
     if (label !== undefined) return label;
-    const name = `${rules.spread}/${labelsText(rules.votersOn)}`;
+    const name = compileSlots(rules).votersId;
     if (!this.#spreadLabels.has(name)) this.#spreadLabels.set(name, findSpreadLabel(this.#view.state, rules));
     label = this.#spreadLabels.get(name) ?? null;
     this.#spreadLabelsByRules.set(rules, label);

@@ -14,6 +14,8 @@ export interface StoreLoad {
   bytes: number;
   /** How many more bytes it can accept before its disk counts as nearly full. */
   spareBytes: number;
+  /** How many more bytes it can accept within its capacity. Replicas that are leaving still count. */
+  freeBytes: number;
   leaders: number;
   /** The operations per second that its replicas handle. */
   work: number;
@@ -50,6 +52,7 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
       replicas: view.state.shards.idsOn(store.storeId).size,
       bytes: view.usage.on(store.storeId).bytes,
       spareBytes: spareBytes(view.capacityBytes(store.storeId), view.report(store.storeId)?.usedBytes ?? 0),
+      freeBytes: view.disks.freeBytes(store.storeId, view.report(store.storeId)),
       leaders: view.leaders.countOn(store.storeId),
       work: view.usage.on(store.storeId).work,
       incoming: 0,
@@ -85,6 +88,8 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
       const load = loads.get(storeId);
       if (load === undefined) continue;
       load[moves]++;
+      // A learner is a member before its data has arrived.
+      if (by === 1) load.freeBytes -= bytes;
       const hasReplica = view.state.shards.idsOn(storeId).has(shardId);
       if (hasReplica === (by === 1)) continue;
       load.replicas += by;

@@ -1,4 +1,5 @@
 import { type Replica, ReplicaRole, type Shard } from '../gen/skerry/v1/meta.js';
+import { lifecycleVersion } from './cluster_version.js';
 
 /*
  * Rules about shard descriptors on which stores and placement must agree. Placement uses them to plan a
@@ -26,14 +27,19 @@ export function isLeftNeighbour(left: Shard, right: Shard): boolean {
   return left.endKey.length > 0 && Buffer.compare(left.endKey, right.startKey) === 0;
 }
 
-export type MergePrecondition = 'notMerging' | 'neighbours' | 'onlyVoters' | 'sameStores';
+export type MergePrecondition = 'notMerging' | 'neighbours' | 'notJoint' | 'sameStores';
 
 /** Returns the first precondition of a merge that two shards do not meet, or null if they can be merged. */
 export function unmetMergePrecondition(source: Shard, target: Shard): MergePrecondition | null {
   if (source.merge?.into !== undefined || target.merge?.into !== undefined) return 'notMerging';
   if (source.keyspaceId !== target.keyspaceId || source.shardId === target.shardId) return 'neighbours';
   if (!isLeftNeighbour(source, target) && !isLeftNeighbour(target, source)) return 'neighbours';
-  if ([...source.replicas, ...target.replicas].some((r) => r.role !== ReplicaRole.VOTER)) return 'onlyVoters';
+  if (isJointShard(source) || isJointShard(target)) return 'notJoint';
   if (source.replicas.length !== target.replicas.length) return 'sameStores';
-  return source.replicas.every((r) => replicaOn(target, r.storeId) !== undefined) ? null : 'sameStores';
+  return source.replicas.every((r) => replicaOn(target, r.storeId)?.role === r.role) ? null : 'sameStores';
+}
+
+/** Servers of earlier versions reject the merge of a shard that has learners. */
+export function mayMergeAt({ replicas }: Shard, clusterVersion: number): boolean {
+  return clusterVersion >= lifecycleVersion || replicas.every(({ role }) => role !== ReplicaRole.LEARNER);
 }

@@ -34,3 +34,4 @@ export function startCluster(
 export type { Cluster, ClusterStore } from './cluster.js';
 export type { ProcessCluster, ProcessClusterOptions } from './process_cluster.js';
 export type { PartitionMember, TestCluster, TestClusterOptions } from './test_cluster.js';
+export type { TestStoreOptions } from './store_labels.js';

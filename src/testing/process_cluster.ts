@@ -2,14 +2,12 @@ import { realWallMs } from '../base/real_time.js';
 import { type LocalCluster, startLocalCluster } from '../tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../tools/local_cluster/server_process.js';
 import { AdminClient, type ConnectOptions, type CreateKeyspaceOptions } from '../client/index.js';
-import { validatePositiveInteger } from '../client/core/arguments.js';
 import { Cluster, type ClusterStore } from './cluster.js';
-import { logSegmentBytes, storesMax } from './limits.js';
+import { logSegmentBytes } from './limits.js';
+import { listStoreLabels, type TestStoreOptions } from './store_labels.js';
 
-export interface ProcessClusterOptions {
+export interface ProcessClusterOptions extends TestStoreOptions {
   readonly processes: true;
-  /** The number of stores. The default is 3. */
-  readonly stores?: number | undefined;
   /** Options for the keyspace `default`. By default it is ordered and has one shard. */
   readonly keyspace?: CreateKeyspaceOptions | undefined;
 }
@@ -32,9 +30,14 @@ export class ProcessCluster extends Cluster {
    * @throws SkerryError INVALID_ARGUMENT
    * @throws Error with the last output lines of a server that failed to start
    */
-  static async start({ stores = 3, keyspace }: ProcessClusterOptions): Promise<ProcessCluster> {
-    validatePositiveInteger(stores, 'stores', storesMax);
-    const cluster = await startLocalCluster({ stores, storeFlags: ['--raft-segment-bytes', String(logSegmentBytes)] });
+  static async start({ keyspace, ...options }: ProcessClusterOptions): Promise<ProcessCluster> {
+    const labels = listStoreLabels(options);
+    const stores = labels.length;
+    const storeFlags = (number: number): string[] => {
+      const text = labels[number - 1]?.map(({ key, value }) => `${key}=${value}`).join() ?? '';
+      return ['--raft-segment-bytes', String(logSegmentBytes), ...(text === '' ? [] : ['--labels', text])];
+    };
+    const cluster = await startLocalCluster({ stores, storeFlags });
     try {
       const admin = await AdminClient.connect(cluster.connection);
       const replicas = keyspace?.policy?.voters ?? Math.min(stores, 3);

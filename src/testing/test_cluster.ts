@@ -4,18 +4,17 @@ import type { TimerHandle } from '../base/runtime.js';
 import type { OwnStore } from '../net/rpc/own_store.js';
 import { invalidArgument } from '../client/errors.js';
 import { Cluster, type ClusterStore } from './cluster.js';
-import { advanceMsMax, awakeMs, diskBytes, faultEdgeMs, jumpEdgeMs, packetMs, seedMax, storesMax } from './limits.js';
+import { advanceMsMax, awakeMs, diskBytes, faultEdgeMs, jumpEdgeMs, packetMs, seedMax } from './limits.js';
 import { MachineCluster } from './machines/machine_cluster.js';
 import type { StoreMachine } from './machines/store_machine.js';
 import { takeSeed } from './seeds.js';
 import { LiveClock } from './simulated/live_clock.js';
 import { VirtualRuntime } from './simulated/virtual_runtime.js';
+import { listStoreLabels, type TestStoreOptions } from './store_labels.js';
 
-export interface TestClusterOptions {
+export interface TestClusterOptions extends TestStoreOptions {
   /** Pass true to run the servers as separate processes instead. See ProcessCluster. */
   readonly processes?: false | undefined;
-  /** The number of stores. The default is 3. */
-  readonly stores?: number | undefined;
   /** Options for the keyspace `default`. By default it is ordered and has one shard. */
   readonly keyspace?: CreateKeyspaceOptions | undefined;
   /**
@@ -61,11 +60,13 @@ export class TestCluster extends Cluster {
   }
 
   /** @throws SkerryError INVALID_ARGUMENT */
-  static async start({ stores = 3, keyspace, seed = takeSeed() }: TestClusterOptions): Promise<TestCluster> {
-    validatePositiveInteger(stores, 'stores', storesMax);
+  static async start({ keyspace, seed = takeSeed(), ...options }: TestClusterOptions): Promise<TestCluster> {
+    const labels = listStoreLabels(options);
+    const stores = labels.length;
     validatePositiveInteger(seed, 'seed', seedMax);
     const clock = new LiveClock();
     const cluster = new TestCluster(clock, seed, stores);
+    for (const [at, machine] of cluster.#cluster.stores.entries()) machine.labels = labels[at] ?? [];
     await cluster.#begin({ replicas: keyspace?.policy?.voters ?? Math.min(stores, 3), ...keyspace });
     // follow() skips ahead to the real time. Stores distrust a jump of the clock, but accept a suspension.
     await cluster.#whileSuspended(() => clock.follow());

@@ -2,7 +2,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import { isPastEpoch } from '../../src/model/shard_lifecycle.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
-import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
+import { type MergingInto, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
@@ -122,7 +122,7 @@ export class MergeDriver {
     if (target?.phase === 'normal') this.#push(source, into, group, target);
     // The merge may still be open, and only a store with a replica of the target can end it.
     else if (this.#ageMs(source) > 2 * mergeTargetMissingMs)
-      this.#transferLeadership(source, group, findNextVoter(group));
+      this.#transferLeadership(source, group, findNextVoter(group, machine.shard));
   }
 
   /** The target's keys may have left this store, or their local replica may be stale. */
@@ -210,12 +210,13 @@ export class MergeDriver {
   }
 }
 
-/** Returns the next current replica in a ring, so that the leadership visits each of them. */
-function findNextVoter(group: Group): number | null {
+/** Returns the next current voter in a ring, so that the leadership visits each of them. */
+function findNextVoter(group: Group, { replicas }: Shard): number | null {
   const { progress, commit } = group.status();
   const ids = progress
     .filter(({ replicaId, recentActive, match }) => replicaId !== group.replicaId && recentActive && match >= commit)
     .map(({ replicaId }) => replicaId)
+    .filter((id) => replicas.some(({ replicaId, role }) => replicaId === id && role === ReplicaRole.VOTER))
     .sort((a, b) => a - b);
   return ids.find((id) => id > group.replicaId) ?? ids[0] ?? null;
 }

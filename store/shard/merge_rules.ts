@@ -1,7 +1,12 @@
 import { recoveryTermIncrement } from '../../src/base/limits.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { getMarks, isPastEpoch, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
-import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
+import {
+  isLeftNeighbour,
+  mayMergeAt,
+  type MergePrecondition,
+  unmetMergePrecondition,
+} from '../../src/model/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
@@ -77,6 +82,7 @@ export function prepareMerge(
   if (target === undefined) return 'notNeighbours';
   const rejection = findMergeRejection(shard, target);
   if (rejection !== null) return rejection;
+  if (!mayMergeAt(shard, clusterVersion)) return 'notAligned';
   const into: MergingInto = { shardId: target.shardId, epoch: { ...getEpoch(target) }, index, term };
   if (clusterVersion >= lifecycleVersion) into.isTargetLeft = isLeftNeighbour(target, shard);
   return { ...nextVersion(shard), merge: { ...shard.merge, into, merged: [...mergedShards(shard)] } };
@@ -85,7 +91,7 @@ export function prepareMerge(
 const rejections: Readonly<Record<MergePrecondition, MergeRejection>> = {
   notMerging: 'merging',
   neighbours: 'notNeighbours',
-  onlyVoters: 'notAligned',
+  notJoint: 'notAligned',
   sameStores: 'notAligned',
 };
 

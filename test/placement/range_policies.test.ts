@@ -147,7 +147,7 @@ t.test('a new keyspace begins with its ranges in place, and health names one tha
   assertMatch(
     t,
     await health(),
-    /shard \d+ \(prefix \["tenant", "acme"\] of keyspace \w+\): 3 of its voters are not on stores with region=asia/,
+    /^3 shards cannot meet the policy: prefix \["tenant", "acme"\] of .*no store has region=asia; the stores have eu and us\)$/,
   );
   t.equal(zonesAt(acme), eu);
 });

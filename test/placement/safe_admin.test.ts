@@ -110,7 +110,9 @@ t.test('health names the command for a store that came back empty, and warns of 
   const { shardId, replicas } = must((await cluster.shards('app'))[0]?.route?.shard, 'a shard');
   const addStoreId = replicas.some(({ storeId }) => storeId === 1) ? 4 : 1;
   const change = { shardId, addStoreId, removeStoreId: 2 };
-  assertMatch(t, await cluster.call(AdminService.planReplicaChange, change), { warnings: [/quorum with one zone/] });
+  assertMatch(t, await cluster.call(AdminService.planReplicaChange, change), {
+    warnings: [/quorum with one zone/, /would undo/, /rejected without --force/],
+  });
   assertMatch(t, await cluster.call(AdminService.planDrain, { storeId: 2 }), { replicas: 1, warnings: [/one zone/] });
   await cluster.call(AdminService.addReplica, { shardId, storeId: addStoreId, wait: true });
   const status = () => cluster.call(AdminService.getClusterStatus, {});

@@ -6,7 +6,6 @@ import { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { firstReportsPauseMs, sliceWorkMax } from '../../placement/limits.js';
 import { finish } from '../../placement/paced_work.js';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
-import { voterStores } from '../../placement/services/zone_warnings.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { ShardRecord } from '../../placement/state/state_records.js';
 import { ClusterView } from '../../placement/view/cluster_view.js';
@@ -141,14 +140,25 @@ function countAll(view: ClusterView): object {
       .filter(({ replicaId }) => !view.isQuarantined(replicaId) && view.findProgress(shardId, replicaId)?.down !== true)
       .length;
   const dependents = all.flatMap((shard) => {
-    const machines = voterStores(view, shard).map(findSharedMachine);
+    const machines = shard.replicas
+      .flatMap(({ role, storeId }) => (role === ReplicaRole.VOTER ? (view.state.stores.get(storeId) ?? []) : []))
+      .map(findSharedMachine);
     return tally(machines).flatMap(([name, n]) => (name !== null && n > 1 && 2 * n >= machines.length ? [name] : []));
   });
   const keyspaces = keyspaceIds.map((keyspaceId) => {
     const shards = all.filter((shard) => shard.keyspaceId === keyspaceId);
     const statuses = shards.flatMap(({ shardId }) => view.status(shardId) ?? []);
     const label = findSpreadLabel(state, view.keyspacePolicy(keyspaceId).base);
-    const exposed = shards.filter((shard) => label !== null && dependsOnOneZone(voterStores(view, shard), label));
+    const exposed = shards.filter(
+      (shard) =>
+        label !== null &&
+        dependsOnOneZone(
+          shard.replicas.flatMap(({ role, storeId }) =>
+            role === ReplicaRole.VOTER ? (view.state.stores.get(storeId) ?? []) : [],
+          ),
+          label,
+        ),
+    );
     return {
       bytes: statuses.reduce((sum, status) => sum + status.approximateBytes, 0),
       keys: statuses.reduce((sum, status) => sum + status.approximateKeys, 0),

@@ -30,12 +30,15 @@ import { storeLoads } from '../../../placement/view/store_loads.js';
 import { failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
 import { type Copy, advanceCopies } from './sim_copies.js';
 import { fromKey, SimTraffic, toKey } from './sim_traffic.js';
+import type { ShardRecord } from '../../../placement/state/state_records.js';
 
 /** A simulated store, which has no data. */
 export interface SimStore {
   readonly storeId: number;
   alive: boolean;
   capacityBytes: number;
+  /** The bytes that it uses beside its replicas. If they are absent, it reports no disk usage. */
+  baseBytes?: number;
   /** The p99 sync latency that its heartbeats report, in microseconds. */
   syncP99Us: number;
 }
@@ -45,6 +48,8 @@ export interface ShardProfile {
   readonly bytes?: (at: number) => number;
   readonly readsPerS?: (at: number) => number;
   readonly writesPerS?: (at: number) => number;
+  /** How many of the last stores of a placed shard hold learners. */
+  readonly learners?: (at: number) => number;
   /** An ordered keyspace, which can split and merge. The cluster's `traffic` goes to it. */
   readonly isOrdered?: boolean;
 }
@@ -191,7 +196,8 @@ export class SimCluster {
     this.apply({ kind: 'addShards', keyspaceId, shards: plans });
     this.apply({ kind: 'markKeyspaceReady', keyspaceId });
     let at = 0;
-    for (const shard of this.state.shards.in(keyspaceId)) {
+    for (const created of [...this.state.shards.in(keyspaceId)]) {
+      const shard = this.#demote(created, profile.learners?.(at) ?? 0);
       const made: SimShard = {
         shard,
         leaderStoreId: must(shard.replicas[0], 'a replica').storeId,
@@ -207,6 +213,15 @@ export class SimCluster {
       this.#report(made);
     }
     return keyspaceId;
+  }
+
+  #demote(shard: ShardRecord, learners: number): Shard {
+    if (learners === 0) return shard;
+    const voters = shard.replicas.length - learners;
+    const replicas = shard.replicas.map((r, at) => (at < voters ? r : { ...r, role: ReplicaRole.LEARNER }));
+    const demoted = { ...shard, replicas, epoch: { ...shard.epoch, confVer: shard.epoch.confVer + 1 } };
+    this.apply({ kind: 'updateShards', shards: [demoted] });
+    return demoted;
   }
 
   /** Stops the store and all of its replicas. */
@@ -238,6 +253,17 @@ export class SimCluster {
   /** Advances the clock by a number of ticks of 250 ms. */
   run(ticks: number): void {
     for (let i = 0; i < ticks; i++) this.#tick();
+  }
+
+  /** Lets time pass without running the planner. Stopped stores are down afterwards. */
+  skip(ms: number): void {
+    this.#ticks += ms / tickMs;
+    this.view.discountStall(ms);
+    for (const endMs = this.nowMs + this.view.times.storeDownMs; this.nowMs <= endMs;) {
+      this.#ticks += heartbeatEveryTicks;
+      this.view.setTime(this.nowMs);
+      for (const store of this.stores.values()) if (store.alive) this.#heartbeat(store);
+    }
   }
 
   /**
@@ -284,7 +310,14 @@ export class SimCluster {
 
   #heartbeat(store: SimStore): void {
     const { capacityBytes, syncP99Us: fsyncP99Us } = store;
-    const report = { capacityBytes, fsyncP99Us, splitsByLoad: true, reportIntervalMs: heartbeatEveryTicks * tickMs };
+    const usedBytes = store.baseBytes === undefined ? 0 : store.baseBytes + this.view.usage.on(store.storeId).bytes;
+    const report = {
+      capacityBytes,
+      usedBytes,
+      fsyncP99Us,
+      splitsByLoad: true,
+      reportIntervalMs: heartbeatEveryTicks * tickMs,
+    };
     this.view.storeHeartbeat(store.storeId, { ...StoreReport.create(), ...report });
   }
 
@@ -363,12 +396,13 @@ export class SimCluster {
     this.planner.controller.commandResult(commandId, error);
   }
 
-  #split({ shardId, epoch, byLoad, into }: SplitShard): TypedError | undefined {
+  #split({ shardId, epoch, byLoad, into, splitKey }: SplitShard): TypedError | undefined {
     const sim = must(this.shards.get(shardId), 'the shard');
     const { shard, bytes } = sim;
     if (shard.partitioning !== Partitioning.RANGE || shard.epoch?.version !== epoch?.version) return undefined;
     const [from, to] = [fromKey(shard.startKey, 0), fromKey(shard.endKey, 1)];
-    const key = byLoad === true ? this.traffic.findSplitKey(shard) : toKey((from + to) / 2);
+    const chosen = splitKey.length > 0 ? Buffer.from(splitKey) : toKey((from + to) / 2);
+    const key = byLoad === true ? this.traffic.findSplitKey(shard) : chosen;
     if (key === null) return failedPrecondition('LOAD_NOT_DIVISIBLE');
     const { shardId: newShardId, replicaIds } = must(into, 'the ids of the new shard');
     const { confVer, version } = must(shard.epoch, 'an epoch');

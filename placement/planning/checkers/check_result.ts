@@ -1,7 +1,6 @@
 import type { BlockingReason } from '../blocking_reason.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
-import type { PlanningContext } from '../planning_context.js';
 
 /** A desired change: the kind of operator that would make it, and the reason. */
 export interface DesiredChange {
@@ -13,6 +12,8 @@ export interface DesiredChange {
 export interface Blocked {
   readonly desired: DesiredChange;
   readonly blocker: BlockingReason;
+  /** Why the stores cannot meet the shard's policy, if that is the cause (rules/shortage.ts). */
+  readonly shortage?: { readonly keyspaceId: number; readonly text: string };
 }
 
 /** The result of checking one shard. The kind `healthy` means that the shard needs no change. */
@@ -24,8 +25,6 @@ export type CheckResult =
   /** An optional change is deferred. It is not a health issue, but `skerry shard why` shows it. */
   | ({ readonly kind: 'deferred' } & Blocked);
 
-export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckResult;
-
 export const healthy: CheckResult = { kind: 'healthy' };
 
 export function blocked(kind: string, reason: string, blocker: BlockingReason): CheckResult {
@@ -34,6 +33,16 @@ export function blocked(kind: string, reason: string, blocker: BlockingReason): 
 
 export function repair(shard: ShardRecord, kind: string, reason: string, steps: OperatorPlan['steps']): CheckResult {
   return { kind: 'plan', plan: { shardId: shard.shardId, kind, source: 'checker', steps, reason } };
+}
+
+/** Returns the first plan, so that a change that is blocked holds back no other one. */
+export function chooseResult(results: Iterable<CheckResult>): CheckResult {
+  let chosen = healthy;
+  for (const result of results) {
+    if (result.kind === 'plan') return result;
+    if (chosen.kind !== 'blocked' && result.kind !== 'healthy') chosen = result;
+  }
+  return chosen;
 }
 
 /** The cost of a check, relative to that of a healthy shard. A repair compares all stores. */

@@ -1,29 +1,33 @@
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
-import { blocked, type Checker, type CheckResult, repair, healthy } from './check_result.js';
+import { blocked, type CheckResult, chooseResult, repair, healthy } from './check_result.js';
 import { checkLabels, checkLeaderLocation } from './label_checker.js';
-import { checkLearnerRules, checkLearners } from './learner_checker.js';
+import { checkDrainingLearners, checkLearnerRules, checkLearners } from './learner_checker.js';
 import { checkMerge } from './merge_checker.js';
 import { checkReplicas } from './replica_checker.js';
 import { checkBoundary, checkSplit } from './split_checker.js';
+import { ShardLayout } from '../shard_layout.js';
 
-type NamedChecker = readonly [name: string, check: Checker];
+type NamedChecker = readonly [name: string, check: (layout: ShardLayout) => CheckResult];
 
-/**
- * The checkers in order of priority. Learners are checked before voters, because an orphaned learner may
- * become the missing voter. Optimizations come last.
- */
+/** Learners are checked before voters, because an orphaned learner may become the missing voter. */
+const layoutCheckers: readonly NamedChecker[] = [
+  ['learners', checkLearners],
+  ['replicas', checkReplicas],
+  ['learner-drain', checkDrainingLearners],
+  ['labels', checkLabels],
+  ['learner-rules', checkLearnerRules],
+];
+
+/** The checkers in order of priority. Optimizations come last. */
 const checkers: readonly NamedChecker[] = [
   ['joint', checkJoint],
   ['contradiction', checkContradiction],
-  ['learners', checkLearners],
-  ['replicas', checkReplicas],
-  ['labels', checkLabels],
-  ['learner-rules', checkLearnerRules],
+  ...layoutCheckers,
   ['leader-place', checkLeaderLocation],
-  ['split', checkSplit],
-  ['merge', checkMerge],
+  ['split', ({ context, shard }) => checkSplit(context, shard)],
+  ['merge', ({ context, shard }) => checkMerge(context, shard)],
 ];
 
 /**
@@ -31,15 +35,24 @@ const checkers: readonly NamedChecker[] = [
  * must wait, only a lost or draining replica is replaced, by the rules of the shard's first keys.
  */
 export function selectCheckers({ view }: PlanningContext, shard: ShardRecord): readonly NamedChecker[] {
+  // Any other change could remove a contradicted replica.
+  if (view.findContradicted(shard) !== undefined) return named('joint', 'contradiction', 'leader-place');
   const { boundary } = view.policyOf(shard);
   if (boundary === undefined) return checkers;
   const needsRepair = shard.replicas.some(
     ({ storeId, replicaId }) =>
       view.isDown(storeId) || view.isQuarantined(replicaId) || view.state.stores.get(storeId)?.state === 'draining',
   );
-  const named = (...names: string[]): NamedChecker[] => checkers.filter(([name]) => names.includes(name));
-  const split: NamedChecker = ['split', (context) => checkBoundary(context, shard, boundary)];
-  return [...named('joint', 'contradiction'), split, ...(needsRepair ? named('learners', 'replicas') : [])];
+  const split: NamedChecker = ['split', ({ context }) => checkBoundary(context, shard, boundary)];
+  return [
+    ...named('joint', 'contradiction'),
+    split,
+    ...(needsRepair ? named('learners', 'replicas', 'learner-drain', 'leader-place') : []),
+  ];
+}
+
+function named(...names: string[]): NamedChecker[] {
+  return checkers.filter(([name]) => names.includes(name));
 }
 
 /** Checks one shard. A shard without a leader cannot be repaired: its group must elect one first. */
@@ -47,25 +60,41 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
   if (context.view.findLiveLeader(shard.shardId) === undefined) return leaderless;
   // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
-  let deferred = healthy;
-  for (const [, check] of selectCheckers(context, shard)) {
-    const result = check(context, shard);
-    if (result.kind === 'plan') return result;
-    if (result.kind === 'blocked') {
-      // Repairs stay blocked for as long as a zone is down, which is when the leader's fallbacks matter.
-      const transfer = checkLeaderLocation(context, shard);
-      return transfer.kind === 'plan' ? transfer : result;
-    }
-    if (result.kind === 'deferred') deferred = result;
+  const layout = new ShardLayout(context, shard);
+  return addShortage(layout, chooseResult(run(selectCheckers(context, shard), layout)));
+}
+
+/** Adds the cause that the blocked shards of a policy share, so that it can be reported once. */
+function addShortage({ context, shard: { keyspaceId }, slots }: ShardLayout, result: CheckResult): CheckResult {
+  if (result.kind !== 'blocked' || (result.blocker.kind !== 'noCandidate' && result.blocker.kind !== 'label'))
+    return result;
+  const text =
+    context.view.state.keyspaces.get(keyspaceId)?.rules === undefined ? null : context.findShortage(slots.rules);
+  return text === null ? result : { ...result, shortage: { keyspaceId, text } };
+}
+
+/** Runs only the checkers that change replicas. The shard may be the preview of a change. */
+export function checkLayout(layout: ShardLayout): CheckResult {
+  return chooseResult(run(layoutCheckers, layout));
+}
+
+/** Returns a plan that copies no data, or `healthy`. */
+export function checkWithoutMoves(context: PlanningContext, shard: ShardRecord): CheckResult {
+  const result = chooseResult(run(named('leader-place', 'split'), new ShardLayout(context, shard)));
+  return result.kind === 'plan' ? result : healthy;
+}
+
+function* run(some: readonly NamedChecker[], layout: ShardLayout): Iterable<CheckResult> {
+  for (const [, check] of some) {
+    const result = check(layout);
+    if (result !== healthy) yield result;
   }
-  return deferred;
 }
 
 /** The result for every shard without a leader. */
 export const leaderless: CheckResult = blocked('elect-leader', 'its group has to elect a leader', { kind: 'noLeader' });
 
-/** Blocks all later checkers, because any of their repairs could remove the contradicted replica. */
-function checkContradiction({ view }: PlanningContext, shard: ShardRecord): CheckResult {
+function checkContradiction({ context: { view }, shard }: ShardLayout): CheckResult {
   const replica = view.findContradicted(shard);
   if (replica === undefined) return healthy;
   const reason = `the replica on store ${replica.storeId} contradicts its group`;
@@ -73,7 +102,7 @@ function checkContradiction({ view }: PlanningContext, shard: ShardRecord): Chec
 }
 
 /** Leaves an abandoned joint configuration, which tolerates fewer failures than either of its halves. */
-function checkJoint(_context: PlanningContext, shard: ShardRecord): CheckResult {
+function checkJoint({ shard }: ShardLayout): CheckResult {
   if (!isJointShard(shard)) return healthy;
   return repair(shard, 'leave-joint', 'a joint configuration was left behind', [{ kind: 'leaveJoint' }]);
 }

@@ -1,111 +1,106 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { findTarget, leaderCount, findLowestScore, eligibleSuccessors, voterHolders } from '../choose_target.js';
-import type { Rejection } from '../blocking_reason.js';
+import { leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
 import { minEqualPairs } from '../isolation.js';
-import { moveSteps } from '../../operators/plans.js';
-import { type Fit, computeRuleFit, findImprovement, isMinorCriterion, minZoneExcess } from '../rules/fit.js';
+import {
+  type Fit,
+  compareFits,
+  type Criterion,
+  findImprovement,
+  findViolation,
+  minZoneExcess,
+  requiredZones,
+  requirements,
+  voterRequirements,
+} from '../rules/fit.js';
 import { describeRank, leaderPreferences, leaderRank } from '../rules/leader_rank.js';
-import { labelsText, type PlacementRules, spreadLevels } from '../rules/placement_rules.js';
 import { weighLevels } from '../rules/refinements.js';
-import type { PlanningContext } from '../planning_context.js';
-import type { ShardRecord } from '../../state/state_records.js';
-import { hasSpace } from '../../view/store_loads.js';
 import { blocked, type CheckResult, repair, healthy } from './check_result.js';
+import { describeViolation } from '../rules/describe_rules.js';
+import type { NewReplica, ShardLayout } from '../shard_layout.js';
+import { planLayout } from './layout_repair.js';
 
 const kind = 'move-misplaced-replica';
 
-/** Moves a voter that violates the rules for hosts, labels, the leader's location, zones or machines. */
-export function checkLabels(context: PlanningContext, shard: ShardRecord): CheckResult {
-  const { view } = context;
-  const rules = view.effectiveRules(shard);
-  const voters = voterHolders(view, shard, 0);
-  const fit = computeRuleFit(rules, voters);
-  if (isOptimal(context, rules, fit, voters.length)) return healthy;
-  const rejected: Rejection[] = [];
-  for (const replica of shard.replicas) {
-    if (replica.role !== ReplicaRole.VOTER || view.state.stores.get(replica.storeId) === undefined) continue;
-    const found = findTarget(view, shard, replica.storeId, context.loads);
-    if (found.store === null) {
-      for (const r of found.rejected) if (!rejected.some((known) => known.storeId === r.storeId)) rejected.push(r);
-      continue;
-    }
-    const criterion = findImprovement(
-      fit,
-      computeRuleFit(rules, [...voterHolders(view, shard, replica.storeId), found.store]),
+/**
+ * Improves the locations of the voters. It moves one at a time while that helps, and otherwise searches for a
+ * layout that meets the requirements.
+ */
+export function checkLabels(layout: ShardLayout): CheckResult {
+  const { slots, current, fit, shard } = layout;
+  // A shard that has lost a voter cannot spare another one during a change.
+  if (
+    isOptimal(layout) ||
+    shard.replicas.some(({ storeId, role }) => role !== ReplicaRole.LEARNER && layout.isLost(storeId))
+  )
+    return healthy;
+  const moves = [...current.voters, ...(fit.sharedHosts > 0 ? current.learners : [])].map(
+    ({ storeId }): NewReplica => ({
+      role: layout.roleOn(storeId),
+      from: storeId,
+      purpose: 'rule',
+    }),
+  );
+  const violation = findViolation(fit, voterRequirements);
+  let optional: CheckResult | undefined;
+  for (const move of moves) {
+    const target = layout.findTarget(move);
+    const criterion = target && findImprovement(fit, target.fit);
+    if (target === null || criterion === null) continue;
+    const isRequired = requirements.includes(criterion);
+    // A nearly full disk is reserved for replicas that no other store can accept.
+    if (!isRequired && target.fit.fillingDisks > 0) continue;
+    const reason = describeViolation(
+      criterion,
+      slots,
+      criterion === 'misplacedVoters'
+        ? { voters: current.voters.filter(({ storeId }) => storeId === move.from), learners: [] }
+        : current,
     );
-    if (criterion === null) continue;
-    // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
-    // optional move.
-    const isOptional = isMinorCriterion(criterion) || (criterion === 'spread' && rules.spreadOver === 0);
-    if (isOptional && !hasSpace(context.loads.get(found.store.storeId))) continue;
-    const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
-    return repair(shard, kind, describeViolation(criterion, rules, replica.storeId, found.store.storeId), steps);
+    const result = planLayout(layout, { kind, reason }, layout.with(move, target.store));
+    if (isRequired || violation === null) return result;
+    optional ??= result;
   }
-  return reportViolation(rules, fit, voters.length, rejected);
+  if (violation === null) return healthy;
+  const found = layout.search('voters');
+  if (found !== null) return planLayout(layout, { kind, reason: describeViolation(violation, slots, current) }, found);
+  return optional ?? reportViolation(layout, violation, moves);
 }
 
 /** A fast path that avoids the search, which examines every store for every voter. */
-function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
-  if (fit.sharedHosts > 0 || fit.misplacedVoters > 0 || !fit.hasLeaderLocation) return false;
-  const minInnerPairs = weighLevels(rules, (depth) => minEqualPairs(voters, context.spreadValues(rules, depth)));
-  if (fit.innerPairs > minInnerPairs || fit.missingSuccessors > 0) return false;
-  if (fit.machinePairs > 0 && fit.machinePairs > minEqualPairs(voters, context.machineCount(rules))) return false;
-  const zones = context.spreadValues(rules);
-  const required = rules.spreadOver === 0 ? zones : rules.spreadOver;
-  return fit.spread >= Math.min(voters, required) && fit.zoneExcess <= minZoneExcess(rules, zones);
+function isOptimal({ context, slots, fit, current }: ShardLayout): boolean {
+  const { rules } = slots;
+  const voters = current.voters.length;
+  if (findViolation(fit, voterRequirements) !== null || fit.missingSuccessors > 0) return false;
+  if (fit.innerPairs > weighLevels(rules, (depth) => minEqualPairs(voters, context.spreadValues(slots, depth))))
+    return false;
+  if (fit.machinePairs > 0 && fit.machinePairs > minEqualPairs(voters, context.machineCount(slots))) return false;
+  if (fit.sharedZones + fit.zoneExcess === 0) return true;
+  const zones = context.spreadValues(slots);
+  return fit.sharedZones <= Math.max(0, voters - zones) && fit.zoneExcess <= minZoneExcess(rules, zones);
 }
 
-function describeViolation(
-  criterion: keyof Fit,
-  rules: PlacementRules,
-  fromStoreId: number,
-  toStoreId: number,
-): string {
-  switch (criterion) {
-    case 'sharedHosts':
-      return `store ${fromStoreId} shares its host with another replica`;
-    case 'misplacedVoters':
-      return `store ${fromStoreId} does not have ${labelsText(rules.votersOn)}`;
-    case 'hasLeaderLocation':
-      return describeMissingLeader(rules);
-    case 'innerPairs':
-      return `store ${toStoreId} spreads the voters better over ${spreadLevels(rules).slice(1).join(' and ')}`;
-    case 'missingSuccessors':
-      return `store ${toStoreId} is a better successor to the leader than store ${fromStoreId}`;
-    case 'spread':
-      return `store ${toStoreId} is in a ${rules.spread} of its own`;
-    case 'zoneExcess':
-      return `losing the ${rules.spread} of store ${fromStoreId} would lose the quorum`;
-    case 'machinePairs':
-      return `store ${fromStoreId} shares its machine with another replica`;
-  }
-}
-
-function describeMissingLeader({ leaderOn }: PlacementRules): string {
-  if (leaderOn.length === 0) return 'all voters are on stores that should never lead';
-  return `no voter is on a store with the leader's labels: ${labelsText(leaderOn)}`;
-}
-
-/**
- * Reports a violation that no move can repair. Zones are only a preference unless the policy sets a number.
- */
-function reportViolation(rules: PlacementRules, fit: Fit, voters: number, rejected: readonly Rejection[]): CheckResult {
-  const unmovable = (reason: string): CheckResult => blocked(kind, reason, { kind: 'noCandidate', rejected });
-  if (fit.sharedHosts > 0) return unmovable('two of its replicas share a host');
-  if (fit.misplacedVoters > 0) {
-    return unmovable(`${fit.misplacedVoters} of its voters are not on stores with ${labelsText(rules.votersOn)}`);
-  }
-  if (!fit.hasLeaderLocation) return unmovable(describeMissingLeader(rules));
-  const required = Math.min(rules.spreadOver, voters);
-  if (fit.spread >= required) return healthy;
-  const reason = `its voters are in ${fit.spread} of ${required} values of ${rules.spread}`;
-  return blocked(kind, reason, { kind: 'label', label: 'the policy', wanted: `${required} values of ${rules.spread}` });
+function reportViolation(layout: ShardLayout, violation: Criterion, moves: readonly NewReplica[]): CheckResult {
+  const { slots, current, context } = layout;
+  const { rules } = slots;
+  const reason = describeViolation(violation, slots, current);
+  if (violation === 'missingZones' && context.spreadValues(slots) < requiredZones(rules))
+    return blocked(kind, reason, {
+      kind: 'label',
+      label: 'the policy',
+      wanted: `${requiredZones(rules)} values of ${rules.spread}`,
+    });
+  // The rejections that matter are those for the replica that is missed least.
+  const rate = ({ from }: NewReplica): Fit => layout.rate(layout.without(from));
+  const [move] = moves.toSorted((a, b) => compareFits(rate(a), rate(b)));
+  return blocked(kind, reason, {
+    kind: 'noCandidate',
+    rejected: move === undefined ? [] : layout.listRejections(move),
+  });
 }
 
 /** Transfers leadership to a voter whose store the policy ranks higher. */
-export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord): CheckResult {
+export function checkLeaderLocation({ context, shard, slots: { rules } }: ShardLayout): CheckResult {
   const { view } = context;
-  const rules = view.effectiveRules(shard);
   const leaderKind = 'place-leader';
   const leaderStore = view.state.stores.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   const rank = leaderStore === undefined ? 0 : leaderRank(rules, leaderStore);

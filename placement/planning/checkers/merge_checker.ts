@@ -1,18 +1,17 @@
 import { formatSize } from '../../../src/base/format_size.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { voterHolders } from '../choose_target.js';
 import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_reason.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { isMerge } from '../../operators/operator.js';
-import { alignment, mergeSteps } from '../../operators/plans.js';
-import { computeRuleFit, findRegression } from '../rules/fit.js';
+import { mergeSteps } from '../../operators/plans.js';
+import { findRegression, readLayout } from '../rules/fit.js';
 import { mergedShareMax } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { busyStoreWork } from '../work_levels.js';
 import { type CheckResult, repair, healthy } from './check_result.js';
+import { isSettled, ShardLayout } from '../shard_layout.js';
 
 const kind = 'merge-shards';
 
@@ -41,7 +40,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   }
   const blocker = context.operators.reshapeBlocker(shard.shardId, view.nowMs);
   if (blocker !== null) return { kind: 'deferred', desired, blocker };
-  if (!isStable(view, shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
+  if (!isStable(context, shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
   const rejected: NeighbourRejection[] = [];
   for (const neighbour of findNeighbours(view, shard)) {
     const { shardId } = neighbour;
@@ -80,13 +79,12 @@ function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
   return count - merging > initial;
 }
 
-/** Whether the shard is healthy, has only voters, has no shard target and is not being merged. */
-function isStable(view: ClusterView, shard: ShardRecord): boolean {
+/** Whether the shard is settled, has no shard target and is not being merged. */
+function isStable(context: PlanningContext, shard: ShardRecord): boolean {
   return (
-    view.isHealthy(shard) &&
-    view.state.targets.get(shard.shardId) === undefined &&
-    shard.merge?.into === undefined &&
-    shard.replicas.every((r) => r.role === ReplicaRole.VOTER)
+    isSettled(context, shard) &&
+    context.view.state.targets.get(shard.shardId) === undefined &&
+    shard.merge?.into === undefined
   );
 }
 
@@ -104,7 +102,7 @@ function findRejection(
   const { view, sizes, operators } = context;
   if (view.areSeparated(shard, neighbour)) return 'separated';
   const [ours, theirs] = [view.status(shard.shardId), view.status(neighbour.shardId)];
-  if (ours === undefined || theirs?.sizeKnown !== true || !isStable(view, neighbour)) return 'unsound';
+  if (ours === undefined || theirs?.sizeKnown !== true || !isStable(context, neighbour)) return 'unsound';
   const blocker = operators.reshapeBlocker(neighbour.shardId, view.nowMs);
   if (blocker !== null) return blocker.kind === 'resting' ? 'resting' : 'busy';
   const staysWhole =
@@ -122,17 +120,20 @@ function findRejection(
 
 /** Returns why the shard's replicas cannot move to the neighbour's stores, or null if they can. */
 function locationRejection(
-  { view, loads }: PlanningContext,
+  context: PlanningContext,
   shard: ShardRecord,
   neighbour: ShardRecord,
 ): NeighbourRejectionKind | null {
-  if (neighbour.replicas.length !== shard.replicas.length) return 'replicas';
-  const { adding } = alignment(shard, neighbour);
-  if (adding.length === 0) return null;
-  if (adding.some((storeId) => !hasSpace(loads.get(storeId)))) return 'noRoom';
-  const rules = view.effectiveRules(shard);
-  const fit = (of: ShardRecord): ReturnType<typeof computeRuleFit> => computeRuleFit(rules, voterHolders(view, of, 0));
-  return findRegression(fit(shard), fit(neighbour)) === null ? null : 'misplaced';
+  const layout = new ShardLayout(context, shard);
+  const [ours, theirs] = [layout.current, readLayout(context.view.state, neighbour)];
+  if (ours.voters.length !== theirs.voters.length || ours.learners.length !== theirs.learners.length) return 'replicas';
+  const voters = theirs.voters.filter((store) => !ours.voters.includes(store));
+  const added = [...voters, ...theirs.learners.filter((store) => !ours.learners.includes(store))];
+  const fit = layout.rate(theirs);
+  if (fit.fillingDisks > 0 || added.some(({ storeId }) => !hasSpace(context.loads.get(storeId)))) return 'noRoom';
+  return findRegression(layout.fit, fit) === null && voters.every((store) => layout.mayVoteOn(store))
+    ? null
+    : 'misplaced';
 }
 
 /** Returns the right and left neighbours, if they exist. */

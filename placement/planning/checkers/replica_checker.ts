@@ -1,14 +1,12 @@
-import { must } from '../../../src/base/assert.js';
 import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { findTarget, holders, replicaScore, voterHolders } from '../choose_target.js';
+import { replicaScore } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { isOnSeparateHost } from '../isolation.js';
-import { addSteps, moveSteps, removeSteps, renewSteps } from '../../operators/plans.js';
+import { removeSteps, renewSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
-import { computeRuleFit, findRegression } from '../rules/fit.js';
-import { hasLabels } from '../rules/placement_rules.js';
-import type { PlanningContext } from '../planning_context.js';
-import { blocked, type CheckResult, repair, healthy } from './check_result.js';
+import { compareFits, findRegression, requirements } from '../rules/fit.js';
+import { blocked, type CheckResult, chooseResult, repair, healthy } from './check_result.js';
+import type { NewReplica, ShardLayout } from '../shard_layout.js';
+import { planAddition, planLayout } from './layout_repair.js';
 
 /**
  * Maintains the voters of a shard. It replaces corrupt voters and those on stores that are down or being
@@ -19,34 +17,45 @@ import { blocked, type CheckResult, repair, healthy } from './check_result.js';
  * drops. The exception is a corrupt voter that no other store can replace. It does not participate in Raft,
  * so it is removed first and then recreated on the same store.
  */
-export function checkReplicas(context: PlanningContext, shard: ShardRecord): CheckResult {
-  const { view } = context;
+export function checkReplicas(layout: ShardLayout): CheckResult {
+  return chooseResult(listChanges(layout));
+}
+
+function* listChanges(layout: ShardLayout): Iterable<CheckResult> {
+  const { shard } = layout;
+  const { view } = layout.context;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
-  const required = view.effectiveRules(shard).voters;
-  if (voters.length > required) return removeExtra(context, shard, voters);
+  const required = layout.slots.rules.voters;
+  if (voters.length > required) yield removeExtra(layout, voters);
   const corrupt = voters.find((r) => view.isQuarantined(r.replicaId));
   if (corrupt !== undefined && voters.length === 1) {
-    return blocked('replace-damaged-replica', `the replica on store ${corrupt.storeId} lost data`, {
-      kind: 'onlyCopy',
-    });
+    yield blocked('replace-damaged-replica', `the replica on store ${corrupt.storeId} lost data`, { kind: 'onlyCopy' });
+    return;
   }
-  const result = corrupt === undefined ? healthy : replaceCorrupt(context, shard, corrupt, voters.length < required);
-  if (result.kind === 'plan') return result;
-  for (const replica of voters) {
-    if (!view.isDown(replica.storeId)) continue;
-    return replace(context, shard, replica, 'replace-down-replica', `store ${replica.storeId} is down`);
+  const renewal = corrupt === undefined ? healthy : replaceCorrupt(layout, corrupt, voters.length < required);
+  if (renewal.kind === 'plan') yield renewal;
+  for (const { storeId } of voters) {
+    if (view.isDown(storeId)) yield replace(layout, storeId, 'replace-down-replica', 'is down');
   }
-  for (const replica of voters) {
-    if (view.state.stores.get(replica.storeId)?.state !== 'draining') continue;
-    return replace(context, shard, replica, 'drain-replica', `store ${replica.storeId} is being drained`);
+  for (const { storeId, state } of layout.current.voters) {
+    if (state === 'draining') yield replace(layout, storeId, 'drain-replica', 'is being drained');
   }
-  if (voters.length < required) return addMissing(context, shard, voters.length, required);
-  const stranded = voters.find((replica) => isStranded(view, shard, replica));
-  if (stranded === undefined) return result;
-  const reason = `store ${stranded.storeId} is unreachable`;
-  const replacement = replace(context, shard, stranded, 'replace-down-replica', reason);
+  if (voters.length < required) {
+    const desired = { kind: 'add-replica', reason: `${voters.length} of ${required} voters` };
+    yield planAddition(layout, desired, { role: 'voter', from: 0, purpose: 'rule' });
+  }
+  if (renewal.kind === 'blocked') yield renewal;
+  const from = voters.find((replica) => isStranded(view, shard, replica))?.storeId;
+  if (from === undefined) return;
+  const addition: NewReplica = { role: 'voter', from, purpose: 'repair' };
+  const target = layout.findTarget(addition);
   // Health already names the store, and the replica works once the link does.
-  return replacement.kind === 'plan' ? replacement : result;
+  if (target === null) return;
+  yield planLayout(
+    layout,
+    { kind: 'replace-down-replica', reason: `store ${from} is unreachable` },
+    layout.with(addition, target.store),
+  );
 }
 
 /** Whether a new keyspace got this replica because its store was not yet known to be unreachable. */
@@ -56,32 +65,22 @@ function isStranded(view: ClusterView, { shardId, keyspaceId }: ShardRecord, rep
   return view.newKeyspaces.wasPlacedSince(view.state.keyspaces.get(keyspaceId)?.name ?? '', sinceMs);
 }
 
-function replace(
-  { view, loads }: PlanningContext,
-  shard: ShardRecord,
-  replica: Replica,
-  kind: string,
-  reason: string,
-): CheckResult {
-  const { store, rejected } = findTarget(view, shard, replica.storeId, loads);
-  if (store === null) return blocked(kind, reason, { kind: 'noCandidate', rejected });
-  return repair(shard, kind, reason, moveSteps(view, shard, replica.storeId, store.storeId, loads));
+function replace(layout: ShardLayout, from: number, kind: string, condition: string): CheckResult {
+  const purpose = layout.isLost(from) ? 'repair' : 'rule';
+  return planAddition(layout, { kind, reason: `store ${from} ${condition}` }, { role: 'voter', from, purpose });
 }
 
 /** Replaces a corrupt voter without a grace period, but only one at a time, so that enough voters remain. */
-function replaceCorrupt(
-  { view, loads }: PlanningContext,
-  shard: ShardRecord,
-  corrupt: Replica,
-  isOneMissing: boolean,
-): CheckResult {
+function replaceCorrupt(layout: ShardLayout, corrupt: Replica, isOneMissing: boolean): CheckResult {
+  const { shard } = layout;
+  const { view, loads } = layout.context;
   const { storeId } = corrupt;
   const kind = 'replace-damaged-replica';
   const reason = `the replica on store ${storeId} lost data`;
   if (isOneMissing) return blocked(kind, reason, { kind: 'order', first: 'a missing voter' });
-  const { store, rejected } = findTarget(view, shard, storeId, loads);
-  if (store !== null) return repair(shard, kind, reason, moveSteps(view, shard, storeId, store.storeId, loads));
-  if (loads.get(storeId)?.acceptsReplicas !== true) return blocked(kind, reason, { kind: 'noCandidate', rejected });
+  const addition: NewReplica = { role: 'voter', from: storeId, purpose: 'repair' };
+  if (loads.get(storeId)?.acceptsReplicas !== true || layout.findTarget(addition) !== null)
+    return planAddition(layout, { kind, reason }, addition);
   if (!hasMajorityWithout(view, shard, corrupt)) return blocked(kind, reason, { kind: 'votes' });
   return repair(shard, 'renew-damaged-replica', reason, renewSteps(view, shard, corrupt, loads));
 }
@@ -93,45 +92,29 @@ function hasMajorityWithout(view: ClusterView, shard: ShardRecord, leaving: Repl
   return healthy.length > others.length / 2;
 }
 
-function addMissing(
-  { view, loads }: PlanningContext,
-  shard: ShardRecord,
-  voters: number,
-  required: number,
-): CheckResult {
-  const reason = `${voters} of ${required} voters`;
-  const { store, rejected } = findTarget(view, shard, 0, loads);
-  if (store === null) return blocked('add-replica', reason, { kind: 'noCandidate', rejected });
-  return repair(shard, 'add-replica', reason, addSteps(store.storeId));
-}
-
-function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voters: readonly Replica[]): CheckResult {
-  const rules = view.effectiveRules(shard);
-  const fit = computeRuleFit(rules, voterHolders(view, shard, 0));
+function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResult {
+  const { shard } = layout;
+  const { view, loads } = layout.context;
+  const desired = { kind: 'remove-extra-replica', reason: `${voters.length} voters, more than required` };
   const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId;
-  const penalty = (replica: Replica): readonly number[] => {
-    const left = computeRuleFit(rules, voterHolders(view, shard, replica.storeId));
-    const store = view.state.stores.get(replica.storeId);
-    const load = loads.get(replica.storeId);
-    return [
-      store === undefined || view.isDown(replica.storeId) ? 1 : 0,
-      view.isQuarantined(replica.replicaId) ? 1 : 0,
-      view.isConnected(replica.storeId) && view.isCaughtUp(shard.shardId, replica.replicaId) ? 0 : 1,
-      store?.state === 'draining' ? 1 : 0,
-      store !== undefined && !isOnSeparateHost(store, holders(view, shard, replica.storeId)) ? 1 : 0,
-      store !== undefined && !hasLabels(store, rules.votersOn) ? 1 : 0,
-      findRegression(fit, left) === null ? 1 : 0,
-      -left.zoneExcess,
-      -left.innerPairs,
-      -left.missingSuccessors,
-      -left.machinePairs,
-      replica.storeId === leaderStoreId ? 0 : 1,
-      load === undefined ? 0 : replicaScore(load),
-    ];
-  };
-  const worst = must([...voters].sort((a, b) => compareLists(penalty(b), penalty(a)))[0], 'a voter to remove');
-  const steps = removeSteps(view, shard, worst.storeId, worst.replicaId, loads);
-  return repair(shard, 'remove-extra-replica', `${voters.length} voters, more than required`, steps);
+  const removals = voters.flatMap(({ storeId, replicaId }) => {
+    const fit = layout.rate(layout.without(storeId));
+    if (!layout.isLost(storeId) && findRegression(layout.fit, fit, requirements) !== null) return [];
+    const load = loads.get(storeId);
+    const isBehind = !view.isConnected(storeId) || !view.isCaughtUp(shard.shardId, replicaId);
+    const faults = [load?.isDown ?? true, view.isQuarantined(replicaId), isBehind, load?.store.state === 'draining'];
+    const ease = [Number(storeId !== leaderStoreId), load === undefined ? 0 : replicaScore(load)];
+    return { storeId, replicaId, fit, faults: faults.map(Number), ease };
+  });
+  const [first] = removals.sort(
+    (a, b) => compareLists(b.faults, a.faults) || compareFits(a.fit, b.fit) || compareLists(b.ease, a.ease),
+  );
+  if (first !== undefined)
+    return repair(shard, desired.kind, desired.reason, removeSteps(view, shard, first.storeId, first.replicaId, loads));
+  const found = layout.search('voters');
+  return found === null
+    ? blocked(desired.kind, desired.reason, { kind: 'indispensable' })
+    : planLayout(layout, desired, found);
 }
 
 function compareLists(a: readonly number[], b: readonly number[]): number {

@@ -44,9 +44,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
     ? context.operators.loadSplitBlocker(shard.shardId, view.nowMs)
     : findCooldown(context, shard, excessSize !== null, share < 1);
   if (blocker !== null) return { kind: 'deferred', desired, blocker };
-  // Every store must apply the split. An unreachable store would later receive messages for a shard that it
-  // does not know.
-  if (!view.isHealthy(shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
+  if (!isReadyToSplit(context, shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
   const leader = replicaOn(shard, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (leader === undefined) return { kind: 'deferred', desired, blocker: { kind: 'noLeader' } };
   return repair(shard, kind, reason, [splitStep(shard, byLoad)]);
@@ -63,15 +61,24 @@ export function checkBoundary(context: PlanningContext, shard: ShardRecord, boun
   const key = shard.partitioning === Partitioning.HASH ? `0x${boundary}` : formatBoundary(splitKey);
   const desired = { kind: boundarySplitKind, reason: `other rules begin at ${key}` };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
-  const isReady = shard.replicas.every(
-    ({ storeId, replicaId }) =>
-      view.isDown(storeId) ||
-      view.isQuarantined(replicaId) ||
-      (view.isConnected(storeId) && view.isCaughtUp(shardId, replicaId)),
-  );
+  const isReady = isReadyToSplit(context, {
+    ...shard,
+    replicas: shard.replicas.filter(({ replicaId }) => !view.isQuarantined(replicaId)),
+  });
   const blocker = operators.retryBlocker(shardId, view.nowMs) ?? (isReady ? null : { kind: 'unhealthy' });
   if (blocker !== null) return { kind: 'deferred', desired, blocker };
   return repair(shard, desired.kind, desired.reason, [splitStep(shard, false, splitKey)]);
+}
+
+/**
+ * A replica that misses a split may need a snapshot of both halves, so a split waits for one that lags. It
+ * does not wait for a store that is down, whose replica may have nowhere to go for days.
+ */
+function isReadyToSplit({ view }: PlanningContext, { shardId, replicas }: ShardRecord): boolean {
+  return replicas.every(
+    ({ storeId, replicaId }) =>
+      view.isDown(storeId) || (view.isConnected(storeId) && view.isCaughtUp(shardId, replicaId)),
+  );
 }
 
 export function splitStep(

@@ -1,22 +1,55 @@
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import type { ClusterState } from '../../state/cluster_state.js';
+import type { ShardRecord, StoreRecord } from '../../state/state_records.js';
 import { countMachinePairs, distinctHosts, distinctValues, largestShare } from '../isolation.js';
-import type { StoreRecord } from '../../state/state_records.js';
 import { hasLeaderRules, leaderRank } from './leader_rank.js';
-import { hasLabels, type PlacementRules, spreadCounted } from './placement_rules.js';
+import { findMatching } from './matching.js';
+import { hasLabels, type PlacementRules } from './placement_rules.js';
 import { weighInnerPairs, weighMissingSuccessors } from './refinements.js';
+import { mayHold, type Slot, type Slots } from './slots.js';
 
-/** How well a set of stores fits the rules for the voters of one shard. */
+/*
+ * The matcher. computeFit() assigns the replicas of a layout to the slots of a policy, and counts what is
+ * wrong with it. Every decision about the location of a replica compares such counts:
+ *
+ * - A change for a rule or a drain makes no requirement worse.
+ * - A change for balance makes no criterion worse.
+ * - A change that placement makes for the layout itself improves the first criterion that it affects. The
+ *   criteria have a fixed order, so these changes end, and balancing never undoes them.
+ *
+ * search.ts finds a layout that meets all requirements if no single change leads there.
+ */
+
+/** The stores that hold the replicas of one shard. */
+export interface Layout {
+  readonly voters: readonly StoreRecord[];
+  readonly learners: readonly StoreRecord[];
+}
+
+/** What a layout lacks. For each criterion, lower is better and 0 is ideal. */
 export interface Fit {
-  /** Voters that share their host with another voter. */
+  /** Replicas that share their host with another one. */
   readonly sharedHosts: number;
-  /** Voters on stores without the required labels. */
+  /** Voters on stores that match no slot. */
   readonly misplacedVoters: number;
-  /** True if a voter is on a store of the first leader rank. */
-  readonly hasLeaderLocation: boolean;
-  /** The number of distinct values of the spread label, capped at the number that the policy requires. */
-  readonly spread: number;
-  /**
-   * The number of voters by which the fullest zone exceeds what the shard can lose without losing its quorum.
-   */
+  /** New replicas that take their store beyond its capacity. */
+  readonly overfilledDisks: number;
+  /** Voters that the policy's locations lack. */
+  readonly missingLocations: number;
+  /** 1 if no voter is on a store of the first leader rank. */
+  readonly missingLeader: number;
+  /** Values of the spread label that the policy requires and the voters lack. */
+  readonly missingZones: number;
+  readonly missingLearners: number;
+  /** Learners that an override requests and the layout lacks. */
+  readonly missingPinned: number;
+  /** Equal to `zoneExcess` if the policy requires a spread, which then takes precedence over free space. */
+  readonly unevenZones: number;
+  /** New replicas that leave their store nearly full. */
+  readonly fillingDisks: number;
+  /** Voters that share their zone with another one, unless the policy says how many zones suffice. */
+  readonly sharedZones: number;
+  /** The voters by which the fullest zone exceeds what the shard can lose without losing its quorum. */
   readonly zoneExcess: number;
   /** See refinements.ts for these two. */
   readonly innerPairs: number;
@@ -25,28 +58,110 @@ export interface Fit {
   readonly machinePairs: number;
 }
 
-/** The criteria that no policy requires, in order of importance. Lower is better. */
-const minorCriteria = ['zoneExcess', 'innerPairs', 'missingSuccessors', 'machinePairs'] as const;
+export type Criterion = keyof Fit;
 
-export function isMinorCriterion(criterion: keyof Fit): boolean {
-  return minorCriteria.some((minor) => minor === criterion);
+export const voterRequirements: readonly Criterion[] = [
+  'sharedHosts',
+  'misplacedVoters',
+  'overfilledDisks',
+  'missingLocations',
+  'missingLeader',
+  'missingZones',
+];
+
+/** The criteria that are 0 in a layout that meets its rules. */
+export const requirements: readonly Criterion[] = [...voterRequirements, 'missingLearners', 'missingPinned'];
+
+/** The requirements and then the preferences, in order of importance. */
+const criteria: readonly Criterion[] = [
+  ...requirements,
+  'unevenZones',
+  'fillingDisks',
+  'sharedZones',
+  'zoneExcess',
+  'innerPairs',
+  'missingSuccessors',
+  'machinePairs',
+];
+
+/** The state of a store's disk after it has received a replica. */
+export type DiskRoom = 'ample' | 'filling' | 'overfilled';
+
+/** Returns the layout that the shard has, or will have once it leaves its joint configuration. */
+export function readLayout({ stores }: ClusterState, { replicas }: ShardRecord): Layout {
+  const voters: StoreRecord[] = [];
+  const learners: StoreRecord[] = [];
+  for (const { storeId, role } of replicas) {
+    const store = role === ReplicaRole.OUTGOING_VOTER ? undefined : stores.get(storeId);
+    if (store !== undefined) (role === ReplicaRole.LEARNER ? learners : voters).push(store);
+  }
+  return { voters, learners };
 }
 
-export function computeRuleFit(rules: PlacementRules, stores: readonly StoreRecord[]): Fit {
+/** `copies` has an entry for each replica of the layout that does not exist yet. */
+export function computeFit(slots: Slots, { voters, learners }: Layout, copies: readonly DiskRoom[] = []): Fit {
+  const { rules, locations, pinned } = slots;
+  const all = learners.length === 0 ? voters : [...voters, ...learners];
+  const zones = distinctValues(voters, rules.spread);
+  const zoneExcess = Math.max(0, largestShare(voters, rules.spread) - zoneVotersMax(rules));
+  const unpinned = pinned.length === 0 ? learners : learners.filter(({ storeId }) => !pinned.includes(storeId));
   return {
-    sharedHosts: stores.length - distinctHosts(stores),
-    misplacedVoters: rules.votersOn.length === 0 ? 0 : stores.filter((s) => !hasLabels(s, rules.votersOn)).length,
-    hasLeaderLocation: !hasLeaderRules(rules) || stores.some((s) => leaderRank(rules, s) === 0),
-    spread: spreadCounted(rules, distinctValues(stores, rules.spread)),
-    zoneExcess: computeZoneExcess(rules, stores),
-    innerPairs: weighInnerPairs(rules, stores),
-    missingSuccessors: weighMissingSuccessors(rules, stores),
-    machinePairs: countMachinePairs(stores),
+    sharedHosts: all.length - distinctHosts(all),
+    misplacedVoters: count(voters, (store) => !mayHold(slots, 'voter', store)),
+    overfilledDisks: count(copies, (room) => room === 'overfilled'),
+    missingLocations: Math.max(0, Math.min(locations.length, rules.voters) - countFilled(locations, voters)),
+    missingLeader: Number(hasLeaderRules(rules) && !voters.some((store) => leaderRank(rules, store) === 0)),
+    missingZones: Math.max(0, requiredZones(rules) - zones),
+    missingLearners: slots.learners.length - countFilled(slots.learners, unpinned),
+    missingPinned: pinned.length - (learners.length - unpinned.length),
+    unevenZones: rules.spreadOver === 0 ? 0 : zoneExcess,
+    fillingDisks: count(copies, (room) => room !== 'ample'),
+    sharedZones: rules.spreadOver === 0 ? voters.length - zones : 0,
+    zoneExcess,
+    innerPairs: weighInnerPairs(rules, voters),
+    missingSuccessors: weighMissingSuccessors(rules, voters),
+    machinePairs: countMachinePairs(voters),
   };
 }
 
-export function computeZoneExcess(rules: PlacementRules, stores: readonly StoreRecord[]): number {
-  return Math.max(0, largestShare(stores, rules.spread) - zoneVotersMax(rules));
+/** Fills as many slots as possible with one store each. Earlier stores take precedence. */
+export function assignSlots(
+  slots: readonly Slot[],
+  stores: readonly StoreRecord[],
+): { filled: Slot[]; unfilled: Slot[]; spare: StoreRecord[] } {
+  const owners = matchSlots(slots, stores);
+  const used = new Set(owners.values());
+  return {
+    filled: slots.filter((_, at) => owners.has(at)),
+    unfilled: slots.filter((_, at) => !owners.has(at)),
+    spare: stores.filter((_, at) => !used.has(at)),
+  };
+}
+
+/** Like assignSlots(). A learner that an override requests fills no slot, and is not spare. */
+export function assignLearners(slots: Slots, learners: readonly StoreRecord[]): ReturnType<typeof assignSlots> {
+  const unpinned = learners.filter(({ storeId }) => !slots.pinned.includes(storeId));
+  return assignSlots(slots.learners, unpinned);
+}
+
+function countFilled(slots: readonly Slot[], stores: readonly StoreRecord[]): number {
+  return slots.length === 0 ? 0 : matchSlots(slots, stores).size;
+}
+
+function matchSlots(slots: readonly Slot[], stores: readonly StoreRecord[]): Map<number, number> {
+  const positions = [...slots.keys()];
+  return findMatching(stores.map((store) => positions.filter((at) => hasLabels(store, slots[at]?.on ?? []))));
+}
+
+function count<Item>(items: readonly Item[], counts: (item: Item) => boolean): number {
+  let total = 0;
+  for (const item of items) if (counts(item)) total++;
+  return total;
+}
+
+/** An override can leave fewer voters than the policy requires zones. */
+export function requiredZones({ spreadOver, voters }: PlacementRules): number {
+  return Math.min(spreadOver, voters);
 }
 
 /** The lowest possible `zoneExcess` if the voters can be spread over this many zones. */
@@ -60,24 +175,24 @@ function zoneVotersMax({ voters, spreadOver }: PlacementRules): number {
   return spreadOver === 0 ? minority : Math.max(minority, Math.ceil(voters / spreadOver));
 }
 
-/**
- * Returns the most important criterion that a change affects, if the change improves it, and otherwise null.
- */
-export function findImprovement(before: Fit, after: Fit): keyof Fit | null {
-  if (after.sharedHosts !== before.sharedHosts) return after.sharedHosts < before.sharedHosts ? 'sharedHosts' : null;
-  if (after.misplacedVoters !== before.misplacedVoters)
-    return after.misplacedVoters < before.misplacedVoters ? 'misplacedVoters' : null;
-  if (after.hasLeaderLocation !== before.hasLeaderLocation) return after.hasLeaderLocation ? 'hasLeaderLocation' : null;
-  if (after.spread !== before.spread) return after.spread > before.spread ? 'spread' : null;
-  const changed = minorCriteria.find((criterion) => after[criterion] !== before[criterion]);
-  return changed !== undefined && after[changed] < before[changed] ? changed : null;
+/** Returns the first requirement that is not met, or null. */
+export function findViolation(fit: Fit, among = requirements): Criterion | null {
+  return among.find((criterion) => fit[criterion] > 0) ?? null;
+}
+
+/** Orders the better fit first. */
+export function compareFits(a: Fit, b: Fit): number {
+  const criterion = criteria.find((one) => a[one] !== b[one]);
+  return criterion === undefined ? 0 : a[criterion] - b[criterion];
+}
+
+/** Returns the most important criterion that a change affects if it improves it, and otherwise null. */
+export function findImprovement(before: Fit, after: Fit): Criterion | null {
+  const criterion = criteria.find((one) => before[one] !== after[one]);
+  return criterion !== undefined && after[criterion] < before[criterion] ? criterion : null;
 }
 
 /** Returns the first criterion that a change makes worse, or null if there is none. */
-export function findRegression(before: Fit, after: Fit): keyof Fit | null {
-  if (after.sharedHosts > before.sharedHosts) return 'sharedHosts';
-  if (after.misplacedVoters > before.misplacedVoters) return 'misplacedVoters';
-  if (before.hasLeaderLocation && !after.hasLeaderLocation) return 'hasLeaderLocation';
-  if (after.spread < before.spread) return 'spread';
-  return minorCriteria.find((criterion) => after[criterion] > before[criterion]) ?? null;
+export function findRegression(before: Fit, after: Fit, among = criteria): Criterion | null {
+  return among.find((criterion) => after[criterion] > before[criterion]) ?? null;
 }

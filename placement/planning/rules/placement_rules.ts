@@ -1,6 +1,8 @@
 import { hostLabelKey } from '../../../src/model/store_labels.js';
 import type { LabelRule, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import type { Label } from '../../../src/gen/skerry/v1/meta.js';
+import { getOrInsert } from '../../../src/base/maps.js';
+import { labelValuesListedMax } from '../../limits.js';
 
 /** A validated placement policy for the replicas of a keyspace or of a single shard. */
 export type PlacementRules = Readonly<PlacementPolicy>;
@@ -35,15 +37,29 @@ export function locationPath(rules: PlacementRules, store: Labelled, depth = Inf
 
 /** True when the store has all of the labels. */
 export function hasLabels(store: Labelled, requested: readonly LabelRule[]): boolean {
-  return requested.every((w) => store.labels.some((l) => l.key === w.key && w.values.includes(l.value)));
+  for (const rule of requested) if (!allowsValue(rule, labelValue(store, rule.key))) return false;
+  return true;
 }
 
-/** Formats label rules, for example as `zone=a|b,disk=ssd`. */
+/** A list of up to this many values is searched faster than a Set is found. */
+const shortListMax = 8;
+const valueSets = new WeakMap<readonly string[], ReadonlySet<string>>();
+
+/** `value` is undefined for a store without the label, which only an exclusion allows. */
+export function allowsValue(rule: LabelRule, value: string | undefined): boolean {
+  const isExclusion = rule.excluded !== undefined;
+  if (value === undefined) return isExclusion;
+  const { values } = rule.excluded ?? rule;
+  if (values.length <= shortListMax) return values.includes(value) !== isExclusion;
+  return getOrInsert(valueSets, values, () => new Set(values)).has(value) !== isExclusion;
+}
+
+/** Formats label rules for display, as in `zone=a|b,disk!=hdd`. A long list is shortened. */
 export function labelsText(labels: readonly LabelRule[]): string {
-  return labels.map((l) => `${l.key}=${l.values.join('|')}`).join(',');
-}
-
-/** Caps a number of distinct label values at the number that the policy requires. */
-export function spreadCounted({ spreadOver }: PlacementRules, values: number): number {
-  return spreadOver === 0 ? values : Math.min(values, spreadOver);
+  const format = (rule: LabelRule): string => {
+    const { values } = rule.excluded ?? rule;
+    const rest = values.length > labelValuesListedMax ? `|(${values.length - labelValuesListedMax} more)` : '';
+    return `${rule.key}${rule.excluded ? '!=' : '='}${values.slice(0, labelValuesListedMax).join('|')}${rest}`;
+  };
+  return labels.map(format).join(',');
 }

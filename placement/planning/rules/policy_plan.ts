@@ -1,73 +1,57 @@
 import { formatSize } from '../../../src/base/format_size.js';
 import { plural } from '../../../src/base/plural.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { formatBoundary } from '../../../src/model/range_policy.js';
 import { listedIssuesMax } from '../../limits.js';
 import { computePlanEffect } from '../../operators/operator.js';
 import type { Steps } from '../../paced_work.js';
-import { toHexSpan } from '../../state/hex_spans.js';
-import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../../state/state_records.js';
-import { addInFlight, type StoreLoads } from '../../view/store_loads.js';
+import { toHexSpan, toKeySpan } from '../../state/hex_spans.js';
+import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
+import { addInFlight } from '../../view/store_loads.js';
 import { describeBlockingReason } from '../blocking_reason.js';
-import { checkWork } from '../checkers/check_result.js';
-import { checkShard } from '../checkers/check_shard.js';
-import { voterHolders } from '../choose_target.js';
-import { findHostShortage } from '../drain_check.js';
-import { distinctValues } from '../isolation.js';
+import { type Blocked, checkWork } from '../checkers/check_result.js';
+import { checkLayout, checkShard } from '../checkers/check_shard.js';
 import type { PlanningContext } from '../planning_context.js';
-import { describeRank, hasLeaderRules, leaderRank } from './leader_rank.js';
-import { hasLabels, type PlacementRules } from './placement_rules.js';
 import type { ResolvedPolicy } from './resolved_policy.js';
-import { countMissingLearners, findSpanPolicy, namePolicy } from './shard_policy.js';
+import { namePolicy } from './shard_policy.js';
+import { previewSteps } from '../../operators/plans.js';
+import { ShardLayout } from '../shard_layout.js';
+import type { Slots } from './slots.js';
+import { getOrInsert } from '../../../src/base/maps.js';
+import { boundarySplitKind } from '../checkers/split_checker.js';
+import { listSelectors } from '../../../src/model/placement_policy.js';
+import { describeUnknownLabel } from './shortage.js';
+import { countMissingCopies } from '../../view/missing_copies.js';
 
 /** A check of a healthy shard costs about as much as this many visits to a shard. */
 const workPerCheck = 4;
 
-/**
- * Previews a policy by running the checkers on each shard of the keyspace as if the policy were set. Only the
- * first change of each shard is listed, because later changes depend on its result. The splits and the bytes
- * to copy cover all changes.
- */
+/** The changes that a preview follows one by one. For further shards, it estimates the number of copies. */
+const previewedChangesMax = 16_384;
+/** More than the changes that replace every voter and learner of a shard. */
+const changesPerShardMax = 32;
+
+/** Previews a policy by running the checkers on each shard of the keyspace until they have no more to do. */
 export function* planPolicy(
   context: PlanningContext,
   keyspace: KeyspaceRecord,
   policy: ResolvedPolicy,
 ): Steps<string[]> {
-  const { view, loads } = context;
-  const { keyspaceId } = keyspace;
-  const kinds = new Map<string, number>();
-  const blocked = new Map<string, number>();
-  const arrivals = new Map<number, number>();
-  const costs = new PolicyCosts(context, policy);
-  for (const shard of view.state.shards.in(keyspaceId)) {
-    const result = view.withPolicy(keyspaceId, policy, () => checkShard(context, shard));
-    let adds: readonly number[] = [];
-    if (result.kind === 'blocked') {
-      count(blocked, `${result.desired.reason}; ${describeBlockingReason(result.blocker, view.nowMs)}`);
-    } else if (result.kind === 'plan') {
-      count(kinds, result.plan.kind);
-      ({ adds } = computePlanEffect(result.plan));
-      for (const storeId of adds) count(arrivals, storeId);
-      // Count the plan as in flight, so that the choice for the next shard takes it into account.
-      addInFlight(loads, view, result.plan);
-    }
-    yield* costs.add(shard, adds.length);
-    yield workPerCheck * checkWork(result, loads.size);
-  }
-  return [
-    ...[...kinds].map(([kind, n]) => `${plural(n, 'shard')}: ${kind}`),
-    ...[...arrivals].map(([storeId, n]) => `store ${storeId} gets ${plural(n, 'replica')}`),
-    ...costs.describe(),
-    ...[...blocked].map(([reason, n]) => `${plural(n, 'shard is', 'shards are')} blocked: ${reason}`),
-    ...(yield* findShortages(context, keyspace, policy)),
-  ];
+  const preview = new PolicyPreview(context, policy);
+  for (const shard of context.view.state.shards.in(keyspace.keyspaceId)) yield* preview.add(shard);
+  return [...preview.describe(), ...(yield* findShortages(context, keyspace, policy))];
 }
 
-/** Sums up the splits at boundaries and the bytes to copy. */
-class PolicyCosts {
+class PolicyPreview {
   readonly #context: PlanningContext;
   readonly #policy: ResolvedPolicy;
+  /** The number of shards that need each kind of operator. */
+  readonly #kinds = new Map<string, number>();
+  readonly #arrivals = new Map<number, number>();
+  /** The first description and the number of shards, by the kinds of the change and of its blocker. */
+  readonly #blocked = new Map<string, { readonly text: string; shards: number }>();
   readonly #firstSplits: string[] = [];
+  #changes = 0;
+  #estimatedCopies = 0;
   #splits = 0;
   #bytes = 0;
   #copies = 0;
@@ -79,75 +63,104 @@ class PolicyCosts {
     this.#policy = policy;
   }
 
-  /** `planned` is the number of replicas that the shard's next change adds. */
-  *add(shard: ShardRecord, planned: number): Steps {
+  *add(shard: ShardRecord): Steps {
     const { view } = this.#context;
+    const { shardId } = shard;
     const span = toHexSpan(shard);
     const [first, last] = this.#policy.locate(span);
-    let copies = planned;
+    if (last > first) count(this.#kinds, boundarySplitKind);
+    let copies = 0;
     for (let at = first; at <= last; at++) {
       const start = at === first ? span.start : this.#policy.segment(at).start;
       const end = at === last ? span.end : this.#policy.segment(at + 1).start;
-      const { rules } = findSpanPolicy(view.state, this.#policy, shard.keyspaceId, { start, end });
-      const overridden = view.state.targets.get(shard.shardId)?.voters ?? rules.voters;
-      copies = Math.max(copies, this.#countCopies(shard, rules, overridden));
       if (at > first && this.#splits++ < listedIssuesMax)
-        this.#firstSplits.push(`shard ${shard.shardId} is split at ${formatBoundary(Buffer.from(start, 'hex'))}`);
-      yield 1;
+        this.#firstSplits.push(`shard ${shardId} is split at ${formatBoundary(Buffer.from(start, 'hex'))}`);
+      // A part has no id, and so no size.
+      const part = last === first ? shard : { ...shard, ...toKeySpan({ start, end }), shardId: 0 };
+      copies = Math.max(copies, yield* this.#follow(part));
     }
     this.#copies += copies;
-    this.#bytes += copies * (view.status(shard.shardId)?.approximateBytes ?? 0);
+    this.#bytes += copies * (view.status(shardId)?.approximateBytes ?? 0);
     this.#isUpperBound ||= copies > 0 && last > first;
   }
 
   describe(): string[] {
-    const lines = [...this.#firstSplits];
-    if (this.#splits > lines.length) lines.push(plural(this.#splits - lines.length, 'more split'));
+    const lines = [
+      ...[...this.#kinds].map(([kind, n]) => `${plural(n, 'shard')}: ${kind}`),
+      ...[...this.#arrivals].map(([storeId, n]) => `store ${storeId} gets ${plural(n, 'replica')}`),
+    ];
+    if (this.#estimatedCopies > 0)
+      lines.push(`further shards need about ${plural(this.#estimatedCopies, 'new replica')}`);
+    lines.push(...this.#firstSplits);
+    if (this.#splits > listedIssuesMax) lines.push(plural(this.#splits - listedIssuesMax, 'more split'));
     if (this.#bytes > 0 || (this.#copies > 0 && this.#policy.ranges !== undefined))
       lines.push(`${this.#isUpperBound ? 'at most' : 'about'} ${formatSize(this.#bytes)} to copy`);
+    for (const { text, shards } of this.#blocked.values())
+      lines.push(`${plural(shards, 'shard is', 'shards are')} blocked: ${text}`);
     return lines;
   }
 
-  /** Counts the new replicas that keys with these rules need, if they are now on the shard's stores. */
-  #countCopies(shard: ShardRecord, rules: PlacementRules, voters: number): number {
-    const { view } = this.#context;
-    const fitting = voterHolders(view, shard, 0).filter((store) => hasLabels(store, rules.votersOn));
-    const lacksLeader = hasLeaderRules(rules) && !fitting.some((store) => leaderRank(rules, store) === 0);
-    const lackingZones = rules.spreadOver === 0 ? 0 : rules.spreadOver - distinctValues(fitting, rules.spread);
-    const learners = shard.replicas.flatMap(({ role, storeId }): StoreRecord | [] =>
-      role === ReplicaRole.LEARNER ? (view.state.stores.get(storeId) ?? []) : [],
-    );
-    return Math.max(voters - fitting.length, lackingZones, Number(lacksLeader)) + countMissingLearners(rules, learners);
+  /** Returns the number of replicas that the shard's changes copy. */
+  *#follow(original: ShardRecord): Steps<number> {
+    const context = this.#context;
+    const { view, loads } = context;
+    const preview = <T>(use: () => T): T => view.withPolicy(original.keyspaceId, this.#policy, use);
+    if (this.#changes >= previewedChangesMax) {
+      const estimate = preview(() => countMissingCopies(view.state, original, view.policyOf(original)));
+      this.#estimatedCopies += estimate;
+      yield workPerCheck;
+      return estimate;
+    }
+    let layout = preview(() => new ShardLayout(context, original));
+    const kinds = new Set<string>();
+    let copies = 0;
+    for (let made = 0; made < changesPerShardMax; made++) {
+      const { shard, slots } = layout;
+      const result = preview(() =>
+        made === 0 && shard.shardId !== 0 ? checkShard(context, shard) : checkLayout(layout),
+      );
+      yield workPerCheck * checkWork(result, loads.size);
+      if (result.kind === 'blocked') this.#noteBlocked(result, slots);
+      if (result.kind !== 'plan') break;
+      this.#changes++;
+      kinds.add(result.plan.kind);
+      const { adds, removes } = computePlanEffect(result.plan);
+      for (const storeId of adds) count(this.#arrivals, storeId);
+      copies += adds.length;
+      // Count the plan as in flight, so that the next choice takes it into account.
+      addInFlight(loads, view, result.plan);
+      if (adds.length + removes.length === 0) break;
+      layout = new ShardLayout(context, previewSteps(shard, result.plan.steps), slots);
+    }
+    for (const kind of kinds) count(this.#kinds, kind);
+    return copies;
+  }
+
+  #noteBlocked({ desired, blocker }: Blocked, { rules }: Slots): void {
+    // findShortages() gives that cause once.
+    if (blocker.kind !== 'noLeader' && this.#context.findShortage(rules) !== null) return;
+    const describe = (): string => `${desired.reason}; ${describeBlockingReason(blocker, this.#context.view.nowMs)}`;
+    getOrInsert(this.#blocked, `${desired.kind} ${blocker.kind}`, () => ({ text: describe(), shards: 0 })).shards++;
   }
 }
 
-/** The checkers cannot tell this before the shards have been split. */
-function* findShortages(
-  { view, loads }: PlanningContext,
-  { name }: KeyspaceRecord,
-  policy: ResolvedPolicy,
-): Steps<string[]> {
-  const lines: string[] = [];
+/** Gives each cause once, with the first rules that it concerns. */
+function* findShortages(context: PlanningContext, { name }: KeyspaceRecord, policy: ResolvedPolicy): Steps<string[]> {
+  const lines = new Map<string, string>();
+  const stores = context.view.state.stores.withoutTombstones();
   for (const [rules, range] of policy.distinct) {
-    if (range === undefined) continue;
-    const shortage = findHostShortage(view, loads, rules, 0) ?? findLabelShortage(loads, rules);
-    if (shortage !== null) lines.push(`${namePolicy({ range }, name)} ${shortage}`);
-    if (lines.length === listedIssuesMax) break;
-    yield loads.size;
+    const shortage = context.findShortage(rules);
+    if (shortage !== null && !lines.has(shortage)) lines.set(shortage, `${namePolicy({ range }, name)} ${shortage}`);
+    // A mistyped exclusion is always met, so nothing else would reveal it.
+    const excluded = listSelectors(rules).flatMap((on) =>
+      on.flatMap(({ key, excluded }) => (excluded ? { key, ...excluded } : [])),
+    );
+    const unknown = describeUnknownLabel(stores, excluded);
+    if (unknown !== null) lines.set(unknown, `an exclusion has no effect yet: ${unknown}`);
+    if (lines.size >= listedIssuesMax) break;
+    yield context.loads.size;
   }
-  return lines;
-}
-
-/** Describes a rule for the spread or the leader that the stores for the voters cannot meet. */
-function findLabelShortage(loads: StoreLoads, rules: PlacementRules): string | null {
-  const stores = [...loads.values()].map(({ store }) => store).filter((store) => hasLabels(store, rules.votersOn));
-  const values = distinctValues(stores, rules.spread);
-  if (values < rules.spreadOver) {
-    const need = `needs voters in ${rules.spreadOver} values of ${rules.spread}`;
-    return `${need}, but the stores that may hold them have ${values}`;
-  }
-  if (rules.leaderOn.length === 0 || stores.some((store) => leaderRank(rules, store) === 0)) return null;
-  return `prefers a leader on ${describeRank(rules, 0)}, but no such store may hold its voters`;
+  return [...lines.values()];
 }
 
 function count<Key>(counts: Map<Key, number>, key: Key): void {

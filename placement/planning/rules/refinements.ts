@@ -1,8 +1,7 @@
-import { leaderFallbacksMax } from '../../limits.js';
 import type { StoreRecord } from '../../state/state_records.js';
 import { countEqualPairs } from '../isolation.js';
 import { leaderRank, neverRank } from './leader_rank.js';
-import { type Labelled, locationPath, type PlacementRules, spreadLevels } from './placement_rules.js';
+import { locationPath, type PlacementRules, spreadLevels } from './placement_rules.js';
 
 /*
  * Two criteria choose between sets of voters that are spread equally well over the outermost label: their
@@ -12,8 +11,6 @@ import { type Labelled, locationPath, type PlacementRules, spreadLevels } from '
 
 /** More than the pairs of voters of a shard, even in a joint configuration. */
 const levelWeight = 256;
-/** More than any result of weighMissingSuccessors(). */
-const innerPairWeight = 2 ** (leaderFallbacksMax + 1);
 
 /** Combines a count of pairs for each nested level, so that an outer level outweighs all inner ones. */
 export function weighLevels(rules: PlacementRules, countPairs: (depth: number) => number): number {
@@ -40,14 +37,4 @@ export function weighMissingSuccessors(rules: PlacementRules, stores: readonly S
   const fallbacks = leaderFallbacks?.selectors.length ?? 0;
   for (let rank = 1; rank <= fallbacks; rank++) weight = 2 * weight + Number(!ranks.includes(rank));
   return weight;
-}
-
-/** Both criteria in one number. */
-export function computePenalty(rules: PlacementRules, stores: readonly StoreRecord[]): number {
-  return weighInnerPairs(rules, stores) * innerPairWeight + weighMissingSuccessors(rules, stores);
-}
-
-/** Returns a name that is equal for stores that the spread and the leader rules treat alike. */
-export function locationClass(rules: PlacementRules, store: Labelled): string {
-  return `${leaderRank(rules, store)} ${locationPath(rules, store)}`;
 }

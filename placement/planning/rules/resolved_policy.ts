@@ -5,6 +5,7 @@ import type { RangeRules } from '../../../src/model/range_policy.js';
 import { type HexSpan, isBeforeEnd } from '../../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../../state/state_records.js';
 import { type PlacementRules, plainRules, spreadDefault } from './placement_rules.js';
+import { identifyRules } from './rule_ids.js';
 
 /** The rules that the policy of a keyspace gives to some of its keys. */
 export interface PolicySegment {
@@ -32,7 +33,7 @@ export class ResolvedPolicy {
   readonly distinct = new Map<PlacementRules, RangeRecord | undefined>();
   /** By position in the list of ranges. Narrower ranges may leave a range without a segment. */
   readonly #byRange: PlacementRules[] = [];
-  readonly #byText = new Map<string, PlacementRules>();
+  readonly #byId = new Map<string, PlacementRules>();
   readonly #inherited = new Map<PlacementRules, Map<number, PlacementRules>>();
 
   constructor(base: PlacementRules, ranges?: RangeSet) {
@@ -43,7 +44,7 @@ export class ResolvedPolicy {
     const segments = [outermost];
     this.segments = segments;
     if (ranges === undefined) return;
-    this.#byText.set(JSON.stringify(inheritRules(base, {})), base);
+    this.#byId.set(identifyRules(inheritRules(base, {})), base);
     const begin = (start: string, { rules, range }: Omit<PolicySegment, 'start'>): void => {
       if (segments.at(-1)?.start === start) segments.pop();
       segments.push({ start, rules, range });
@@ -89,10 +90,10 @@ export class ResolvedPolicy {
     let rules = known.get(range.rules);
     if (rules !== undefined) return rules;
     const fresh = inheritRules(outer, must(named[range.rules], 'the rules of a range'));
-    const text = JSON.stringify(fresh);
-    rules = this.#byText.get(text) ?? fresh;
+    const id = identifyRules(fresh);
+    rules = this.#byId.get(id) ?? fresh;
     if (rules === fresh) this.distinct.set(rules, range);
-    this.#byText.set(text, rules);
+    this.#byId.set(id, rules);
     this.#inherited.set(outer, known.set(range.rules, rules));
     return rules;
   }
@@ -111,6 +112,7 @@ function inheritRules(outer: PlacementRules, named: RangeRules): PlacementRules 
   const { spreadWithin } = named.spread === undefined ? outer : named;
   const { leaderFallbacks } = named.leaderOn === undefined ? outer : named;
   const neverLead = named.neverLead ?? outer.neverLead;
+  const locations = named.locations ?? outer.locations;
   return {
     voters: named.voters ?? outer.voters,
     votersOn: named.votersOn ?? outer.votersOn,
@@ -121,5 +123,6 @@ function inheritRules(outer: PlacementRules, named: RangeRules): PlacementRules 
     ...(spreadWithin !== undefined && spreadWithin.keys.length > 0 && { spreadWithin }),
     ...(leaderFallbacks !== undefined && leaderFallbacks.selectors.length > 0 && { leaderFallbacks }),
     ...(neverLead !== undefined && neverLead.selectors.length > 0 && { neverLead }),
+    ...(locations !== undefined && locations.rules.length > 0 && { locations }),
   };
 }

@@ -1,13 +1,14 @@
 import { nameRange } from '../../../src/model/range_policy.js';
 import { plural } from '../../../src/base/plural.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import type { ClusterState } from '../../state/cluster_state.js';
 import { endsEarlier, type HexSpan, toHexSpan, toKeySpan } from '../../state/hex_spans.js';
-import type { DesiredReplicas, RangeRecord, ShardRecord, StoreRecord } from '../../state/state_records.js';
-import { distinctValues } from '../isolation.js';
+import type { DesiredReplicas, RangeRecord, ShardRecord } from '../../state/state_records.js';
 import { describeRank, hasLeaderRules, leaderPreferences, leaderRank } from './leader_rank.js';
-import { hasLabels, labelsText, type PlacementRules } from './placement_rules.js';
+import type { PlacementRules } from './placement_rules.js';
 import type { ResolvedPolicy } from './resolved_policy.js';
+import { describeViolation } from './describe_rules.js';
+import { assignLearners, computeFit, findViolation, readLayout } from './fit.js';
+import { compileSlots } from './slots.js';
 
 /**
  * What an administrator wants for one shard. There are three layers, and each replaces only what it names:
@@ -83,44 +84,22 @@ export function namePolicy({ range, override }: Partial<ShardPolicy>, keyspace: 
  * spread than the policy requires, do not count. Neither do the temporary learners of a move.
  */
 export function findUnmetRule(
-  { stores }: ClusterState,
+  state: ClusterState,
   shard: ShardRecord,
   { rules, override, boundary }: ShardPolicy,
   leaderStoreId: number,
 ): string | null {
   if (boundary !== undefined) return 'it must be split at a boundary';
-  const voters: StoreRecord[] = [];
-  const learners: StoreRecord[] = [];
-  for (const { storeId, role } of shard.replicas) {
-    const store = role === ReplicaRole.OUTGOING_VOTER ? undefined : stores.get(storeId);
-    if (store !== undefined) (role === ReplicaRole.LEARNER ? learners : voters).push(store);
-  }
-  if (voters.length !== rules.voters) return `it has ${plural(voters.length, 'voter')} instead of ${rules.voters}`;
-  const misplaced = voters.find((store) => !hasLabels(store, rules.votersOn));
-  if (misplaced !== undefined) return `store ${misplaced.storeId} does not have ${labelsText(rules.votersOn)}`;
-  const spread = Math.min(rules.spreadOver, voters.length);
-  if (spread > 1 && distinctValues(voters, rules.spread) < spread)
-    return `its voters are in fewer than ${spread} values of ${rules.spread}`;
-  const lacking = override?.learnerStoreIds.find((id) => !shard.replicas.some(({ storeId }) => storeId === id));
-  if (lacking !== undefined) return `it has no learner on store ${lacking}`;
-  if (countMissingLearners(rules, learners) > 0) return 'a learner is missing';
-  const leader = hasLeaderRules(rules) ? stores.get(leaderStoreId) : undefined;
+  const layout = readLayout(state, shard);
+  const voters = layout.voters.length;
+  if (voters !== rules.voters) return `it has ${plural(voters, 'voter')} instead of ${rules.voters}`;
+  const slots = compileSlots(rules, override?.learnerStoreIds);
+  const spare = layout.learners.length === 0 ? [] : assignLearners(slots, layout.learners).spare;
+  const lasting = { voters: layout.voters, learners: layout.learners.filter((store) => !spare.includes(store)) };
+  const violation = findViolation(computeFit(slots, lasting));
+  if (violation !== null) return describeViolation(violation, slots, lasting);
+  const leader = hasLeaderRules(rules) ? state.stores.get(leaderStoreId) : undefined;
   if (leader !== undefined && leaderRank(rules, leader) >= Math.max(1, leaderPreferences(rules).length))
     return `its leader is not on ${describeRank(rules, 0)}`;
   return null;
-}
-
-/** Counts the learners that the rules require beyond those on these stores. */
-export function countMissingLearners({ learners }: PlacementRules, stores: readonly StoreRecord[]): number {
-  if (learners.length === 0) return 0;
-  const free = [...stores];
-  let missing = 0;
-  for (const { count, on } of learners) {
-    for (let i = 0; i < count; i++) {
-      const at = free.findIndex((store) => hasLabels(store, on));
-      if (at === -1) missing++;
-      else free.splice(at, 1);
-    }
-  }
-  return missing;
 }

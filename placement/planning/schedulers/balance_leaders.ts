@@ -7,8 +7,7 @@ import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { wouldOverload } from '../work_levels.js';
-import { balanceTolerance, planRound } from './scheduler.js';
+import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
 
 /**
  * Equalizes the number of leaders per store, using only leader transfers. Among a few candidates, it
@@ -24,31 +23,25 @@ function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<num
   if (clusterTransfersReached(loads, limits) !== null) return null;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   stores.sort((a, b) => b.leaders - a.leaders);
-  const targetScore = meanLeaders(stores);
   const smallest = stores.at(-1);
-  for (const source of stores) {
-    if (smallest === undefined || cursors.isExhausted) break;
-    if (leaderPairBlocker(context, source, smallest, targetScore)?.kind === 'tolerance') break;
+  if (smallest === undefined) return null;
+  const sources = stores.filter((source) => leaderPairBlocker(context, source, smallest)?.kind !== 'tolerance');
+  for (const source of cursors.takeTurns('transfer', sources)) {
     if (source.transfers >= limits.transfersPerStore) continue;
-    const plan = findTransfer(context, source, targetScore, plannedShardIds);
+    const plan = findTransfer(context, source, plannedShardIds);
     if (plan !== null) return plan;
   }
   return null;
 }
 
-export function meanLeaders(stores: readonly StoreLoad[]): number {
-  return stores.reduce((sum, load) => sum + load.leaders, 0) / Math.max(1, stores.length);
-}
-
 /** Returns why no leadership should be transferred from one store to the other, or null if it may be. */
 export function leaderPairBlocker(
-  { limits }: Pick<PlanningContext, 'limits'>,
+  { limits, peers }: PlanningContext,
   source: StoreLoad,
   target: StoreLoad,
-  targetScore: number,
 ): BlockingReason | null {
   const [larger, smaller] = [source.leaders, target.leaders];
-  const tolerance = balanceTolerance(targetScore);
+  const tolerance = balanceTolerance(peers.targetScore(source, 'leaders'));
   if (larger - smaller <= tolerance) {
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
@@ -61,7 +54,6 @@ export function leaderPairBlocker(
 function findTransfer(
   context: PlanningContext,
   source: StoreLoad,
-  targetScore: number,
   plannedShardIds: ReadonlySet<number>,
 ): OperatorPlan | null {
   const { view, cursors } = context;
@@ -75,7 +67,7 @@ function findTransfer(
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || transferBlocker(context, shard) !== null) continue;
     const eligible = eligibleSuccessors(context, shard, from).filter(
-      (load) => successorBlocker(context, shard, source, load, targetScore) === null,
+      (load) => successorBlocker(context, shard, source, load) === null,
     );
     const successor = findLowestScore(eligible, leaderCount);
     if (successor === null) continue;
@@ -126,9 +118,8 @@ export function successorBlocker(
   shard: ShardRecord,
   source: StoreLoad,
   successor: StoreLoad,
-  targetScore: number,
 ): BlockingReason | null {
-  const blocker = leaderPairBlocker(context, source, successor, targetScore);
+  const blocker = leaderPairBlocker(context, source, successor);
   if (blocker !== null) return blocker;
   const steps = [{ kind: 'transferLeader', storeId: successor.store.storeId } as const];
   if (wouldOverload(context, { shardId: shard.shardId, steps })) return { kind: 'hot' };

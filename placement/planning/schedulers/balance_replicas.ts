@@ -1,18 +1,14 @@
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { replicaScore, shardUsage, storeUsage, voterHolders, holders } from '../choose_target.js';
+import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
-import { isOnSeparateHost } from '../isolation.js';
 import { clusterMovesReached, limitReached, limitBlocker } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
-import { computeRuleFit, findRegression } from '../rules/fit.js';
-import { hasLabels } from '../rules/placement_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { wouldOverload } from '../work_levels.js';
-import { balanceTolerance, fairShare, planRound } from './scheduler.js';
+import { isSettled, ShardLayout } from '../shard_layout.js';
+import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
 
 /**
  * Equalizes the stores' usage per unit of weight. Every move goes from a store with a higher score to one
@@ -69,22 +65,14 @@ function nextMove(
   const { view, limits } = context;
   if (clusterMovesReached(context.loads, limits) !== null) return null;
   const stores = [...context.loads.values()].filter((load) => load.store.state === 'up');
-  const targetScore = fairShare(stores, storeUsage);
   const sources = stores
     .filter((l) => l.outgoing < limits.movesPerStore && view.isConnected(l.store.storeId))
     .sort((a, b) => replicaScore(b) - replicaScore(a));
   const targets = stores
     .filter((l) => l.incoming < limits.movesPerStore && l.acceptsReplicas)
     .sort((a, b) => replicaScore(a) - replicaScore(b));
-  for (const source of sources) {
-    if (context.cursors.isExhausted) break;
-    const eligible: StoreLoad[] = [];
-    for (const target of targets) {
-      if (!mayMoveBetween(source, target)) continue;
-      const blocker = pairBlocker(context, source, target, targetScore);
-      if (blocker === null) eligible.push(target);
-      if (blocker?.kind === 'tolerance' || eligible.length === targetsPerSourceMax) break;
-    }
+  for (const source of context.cursors.takeTurns(`move ${shardClass.name}`, sources)) {
+    const eligible = selectTargets(context, source, targets);
     const plan = eligible.length === 0 ? null : findMove(context, shardClass, source, eligible, plannedShardIds);
     if (plan !== null) return plan;
   }
@@ -96,18 +84,36 @@ export function mayMoveBetween(source: StoreLoad, target: StoreLoad): boolean {
   return hasSpace(target) || (target.acceptsReplicas && !hasSpace(source));
 }
 
-/** How many target stores are considered for each source, lowest score first. */
-const targetsPerSourceMax = 16;
+/** How many target stores are considered in each pool of a source, lowest score first. */
+const targetsPerPoolMax = 16;
+
+/** A misplaced replica may go to a store of no such pool, so the emptiest of all stores count too. */
+function selectTargets(context: PlanningContext, source: StoreLoad, targets: readonly StoreLoad[]): StoreLoad[] {
+  const eligible: StoreLoad[] = [];
+  let open = context.peers.poolsOf(source).map(({ storeIds }) => ({ storeIds, left: targetsPerPoolMax }));
+  for (const target of targets) {
+    const pools = open.filter(({ storeIds }) => storeIds.has(target.store.storeId));
+    if (!mayMoveBetween(source, target) || (pools.length === 0 && eligible.length >= targetsPerPoolMax)) continue;
+    const blocker = pairBlocker(context, source, target);
+    // A larger store further on may still have room for a shard that would tip this one.
+    if (blocker?.kind === 'tolerance' && blocker.larger - blocker.smaller <= blocker.tolerance) break;
+    if (blocker !== null) continue;
+    eligible.push(target);
+    for (const pool of pools) pool.left--;
+    open = open.filter(({ left }) => left > 0);
+    if (open.length === 0) break;
+  }
+  return eligible;
+}
 
 /** Returns why no replica should move from one store to the other, or null if one may. */
 export function pairBlocker(
-  { limits }: Pick<PlanningContext, 'limits'>,
+  { limits, peers }: PlanningContext,
   source: StoreLoad,
   target: StoreLoad,
-  targetScore: number,
 ): BlockingReason | null {
   const [larger, smaller] = [replicaScore(source), replicaScore(target)];
-  const tolerance = balanceTolerance(targetScore);
+  const tolerance = balanceTolerance(peers.targetScore(source, 'usage'));
   // Moving even the smallest shard must not reverse the difference.
   if (larger - smaller <= tolerance || larger - smaller < 1 / source.weight + 1 / target.weight) {
     return { kind: 'tolerance', larger, smaller, tolerance };
@@ -132,9 +138,10 @@ function findMove(
     if (view.isHot(shardId) !== shardClass.hot) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || moveBlocker(context, shard) !== null) continue;
+    const layout = new ShardLayout(context, shard);
     for (const target of targets) {
       if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
-      if (!mayMove(context, shard, source, target)) continue;
+      if (!mayMove(layout, source, target)) continue;
       const to = target.store.storeId;
       const reason = `store ${from} has ${source.replicas} replicas, store ${to} has ${target.replicas}`;
       const plan = planBalancingMove(context, shard, { from, to, kind: 'balance-replica', reason });
@@ -145,15 +152,9 @@ function findMove(
 }
 
 /** Returns why balancing may not move the shard to any store, or null if it may. */
-export function moveBlocker(
-  { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
-  shard: ShardRecord,
-): BlockingReason | null {
-  const blocker = operators.balanceBlocker(shard.shardId, view.nowMs);
-  if (blocker !== null) return blocker;
-  // Requested learners are not moved. Any other learner is about to be promoted or removed.
-  if (!view.isHealthy(shard) || shard.replicas.some((r) => r.role !== ReplicaRole.VOTER)) return { kind: 'unhealthy' };
-  return null;
+export function moveBlocker(context: PlanningContext, shard: ShardRecord): BlockingReason | null {
+  const blocker = context.operators.balanceBlocker(shard.shardId, context.view.nowMs);
+  return blocker ?? (isSettled(context, shard) ? null : { kind: 'unhealthy' });
 }
 
 /** Whether the keyspace has fewer replicas on the target than on the source. */
@@ -163,48 +164,22 @@ function improvesSpread({ view }: PlanningContext, shard: ShardRecord, source: S
   return replicasPerWeight(target) < replicasPerWeight(source);
 }
 
-function mayMove(context: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
-  const usage = shardUsage(context.view, shard.shardId);
+function mayMove(layout: ShardLayout, source: StoreLoad, target: StoreLoad): boolean {
+  const usage = shardUsage(layout.context.view, layout.shard.shardId);
   // After the move, the source's score must still be at least as high as the target's.
   if ((storeUsage(source) - usage) / source.weight < (storeUsage(target) + usage) / target.weight) return false;
-  return locationRejection(context, shard, source, target) === null;
+  return locationRejection(layout, source, target) === null;
 }
 
 /** Returns the constraint that forbids the move, or null if there is none. */
-export function locationRejection(
-  { view }: Pick<PlanningContext, 'view'>,
-  shard: ShardRecord,
-  source: StoreLoad,
-  target: StoreLoad,
-): RejectionKind | null {
+export function locationRejection(layout: ShardLayout, source: StoreLoad, target: StoreLoad): RejectionKind | null {
+  const { shard } = layout;
+  const { view } = layout.context;
   if (replicaOn(shard, target.store.storeId) !== undefined) return 'holdsReplica';
   if (view.awaitsCopies(shard)) return 'growing';
-  const { rules, boundary } = view.policyOf(shard);
-  if (boundary !== undefined) return 'unsplit';
-  if (!hasLabels(target.store, rules.votersOn)) return 'labels';
-  if (!isOnSeparateHost(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
-  if (!view.canCopyTo(shard.shardId, target.store.storeId)) return 'unreachable';
-  const others = voterHolders(view, shard, source.store.storeId);
-  switch (
-    findRegression(computeRuleFit(rules, [...others, source.store]), computeRuleFit(rules, [...others, target.store]))
-  ) {
-    case null:
-      return null;
-    case 'sharedHosts':
-      return 'sharesHost';
-    case 'misplacedVoters':
-      return 'labels';
-    case 'hasLeaderLocation':
-      return 'leaderPlace';
-    case 'missingSuccessors':
-      return 'successorPlace';
-    case 'spread':
-    case 'zoneExcess':
-    case 'innerPairs':
-      return 'fewerZones';
-    case 'machinePairs':
-      return 'sharesMachine';
-  }
+  if (view.policyOf(shard).boundary !== undefined) return 'unsplit';
+  const from = source.store.storeId;
+  return layout.findRejection({ role: layout.roleOn(from), from, purpose: 'balance' }, target);
 }
 
 /** Plans a move that evens out the stores. Returns null if it would exceed a limit or overload a store. */

@@ -1,6 +1,7 @@
 import { candidatesPerRoundMax } from '../../limits.js';
 import type { KeyspaceTable } from '../../state/keyspace_table.js';
 import type { KeyspaceRecord } from '../../state/state_records.js';
+import type { StoreLoad } from '../../view/store_loads.js';
 
 /** Measures for how long a condition has held for each of some ids. */
 class Durations {
@@ -29,6 +30,8 @@ export class SchedulerCursors {
   /** The stores that are overloaded. */
   readonly overloads = new Durations();
   readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
+  /** The stores on which a search has used up its budget, by the name of the search. */
+  readonly #served = new Map<string, ReadonlySet<number>>();
   #left = candidatesPerRoundMax;
   #keyspaces: IterableIterator<KeyspaceRecord> | null = null;
 
@@ -45,6 +48,27 @@ export class SchedulerCursors {
   /** Counts a candidate that iterate() did not yield. Returns false if the budget is used up. */
   spend(): boolean {
     return this.#left-- > 0;
+  }
+
+  /**
+   * Yields the stores in order while the budget lasts. Those that have used it up in vain then wait for all
+   * others, so that stores whose shards cannot move do not starve the rest.
+   */
+  *takeTurns(name: string, stores: readonly StoreLoad[]): Iterable<StoreLoad> {
+    const served = new Set(this.#served.get(name));
+    const waiting = stores.filter(({ store }) => !served.has(store.storeId));
+    for (const group of [waiting, stores.filter(({ store }) => served.has(store.storeId))]) {
+      for (const load of group) {
+        if (this.isExhausted) {
+          this.#served.set(name, served);
+          return;
+        }
+        yield load;
+        served.add(load.store.storeId);
+      }
+      served.clear();
+      this.#served.delete(name);
+    }
   }
 
   /** Yields all keyspaces if there are at most `count`. Otherwise, each call yields the next `count`. */

@@ -1,4 +1,3 @@
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { hotGainShareMin, overloadPatienceMs } from '../../limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
@@ -13,6 +12,7 @@ import { leaderRank, neverRank } from '../rules/leader_rank.js';
 import { transferBlocker } from './balance_leaders.js';
 import { locationRejection } from './balance_replicas.js';
 import { planRound } from './scheduler.js';
+import { isSettled, ShardLayout } from '../shard_layout.js';
 
 /**
  * Balances the stores' operations per second, with the cheapest change that helps:
@@ -24,16 +24,18 @@ import { planRound } from './scheduler.js';
  * The target of a change ends up with clearly less work than the source had, so no change is reversed.
  */
 export function hotShards(context: PlanningContext): Iterable<OperatorPlan> {
-  const { view, loads, workLevels, cursors } = context;
+  const { view, loads, peers, cursors } = context;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  const overloaded = stores.filter(({ work }) => work > workLevels.overloaded).map(({ store }) => store.storeId);
+  const overloaded = stores
+    .filter((load) => load.work > peers.workLevels(load).overloaded)
+    .map(({ store }) => store.storeId);
   cursors.overloads.keepOnly(overloaded, view.nowMs);
   /** The stores for which this round has found no further change. */
   const stuck = new Set<StoreLoad>();
   return planRound(context, (plannedShardIds) => {
-    for (const source of stores.sort((a, b) => b.work - a.work)) {
-      if (source.work <= workLevels.high || cursors.isExhausted) break;
-      if (stuck.has(source)) continue;
+    stores.sort((a, b) => b.work - a.work);
+    const sources = stores.filter((load) => !stuck.has(load) && load.work > peers.workLevels(load).high);
+    for (const source of cursors.takeTurns('hot', sources)) {
       const { storeId } = source.store;
       const shards = [...cursors.iterate(`hot ${storeId}`, view.usage.busyOn(storeId))]
         .flatMap((shardId) => (plannedShardIds.has(shardId) ? [] : (view.state.shards.get(shardId) ?? [])))
@@ -47,10 +49,10 @@ export function hotShards(context: PlanningContext): Iterable<OperatorPlan> {
 }
 
 /** Returns by how much moving `work` lowers the larger work of two stores, or 0 if it is not worth it. */
-function computeGain({ workLevels }: PlanningContext, source: StoreLoad, target: StoreLoad, work: number): number {
+function computeGain({ peers }: PlanningContext, source: StoreLoad, target: StoreLoad, work: number): number {
   const difference = source.work - target.work;
   const gain = Math.min(work, difference - work);
-  return difference > workLevels.tolerance && gain >= hotGainShareMin * work ? gain : 0;
+  return difference > peers.workLevels(source).tolerance && gain >= hotGainShareMin * work ? gain : 0;
 }
 
 function isLedBy({ view }: PlanningContext, { shardId }: ShardRecord, { store }: StoreLoad): boolean {
@@ -95,15 +97,12 @@ function relieve(
 ): OperatorPlan | null {
   const { view, loads, cursors } = context;
   const from = source.store.storeId;
-  if (source.work <= context.workLevels.overloaded) return null;
+  if (source.work <= context.peers.workLevels(source).overloaded) return null;
   if (cursors.overloads.ageMs(from, view.nowMs) < overloadPatienceMs) return null;
   const targets = stores.filter(hasSpace).reverse();
   // Load cannot wait for the cooldown of a moved shard. The gain that a move needs prevents oscillation.
   const movable = shards.filter(
-    (shard) =>
-      context.operators.manualBlocker(shard.shardId, view.nowMs) === null &&
-      view.isHealthy(shard) &&
-      shard.replicas.every(({ role }) => role === ReplicaRole.VOTER),
+    (shard) => context.operators.manualBlocker(shard.shardId, view.nowMs) === null && isSettled(context, shard),
   );
   const move = findMove(context, source, movable, targets, 'whole');
   if (move !== null) {
@@ -128,7 +127,8 @@ function findMove(
   targets: readonly StoreLoad[],
   what: 'whole' | 'part',
 ): Move | null {
-  const { view, cursors, workLevels } = context;
+  const { view, cursors } = context;
+  const workLevels = context.peers.workLevels(source);
   let best: Move | null = null;
   let bestGain = 0;
   for (const shard of shards) {
@@ -137,11 +137,12 @@ function findMove(
     const whole = writes + (leads ? view.shardOpsPerSecond(shard.shardId) : 0);
     if (what === 'part' && whole < workLevels.tolerance) continue;
     const work = what === 'part' ? workLevels.tolerance / 2 : whole;
-    const rules = view.effectiveRules(shard);
+    const layout = new ShardLayout(context, shard);
+    const { rules } = layout.slots;
     const mayLead = ({ store }: StoreLoad): boolean =>
       leaderRank(rules, store) !== neverRank && leaderRank(rules, store) <= leaderRank(rules, source.store);
     // If the leader's replica must stay in its zone, a follower's replica can move and take over.
-    const followers = shard.replicas.flatMap(({ storeId }) =>
+    const followers = layout.current.voters.flatMap(({ storeId }) =>
       storeId === source.store.storeId ? [] : (context.loads.get(storeId) ?? []),
     );
     const holders = leads ? [source, ...followers] : [source];
@@ -149,7 +150,7 @@ function findMove(
       const gain = computeGain(context, source, target, work);
       if (gain <= bestGain || !cursors.spend()) break;
       if (leads && !mayLead(target)) continue;
-      const leaving = holders.find((holder) => locationRejection(context, shard, holder, target) === null);
+      const leaving = holders.find((holder) => locationRejection(layout, holder, target) === null);
       if (leaving === undefined) continue;
       best = { shard, source, target, leaving };
       bestGain = gain;

@@ -8,6 +8,8 @@ import { clusterMovesReached, limitReached } from '../move_limits.js';
 import type { PlanningContext } from '../planning_context.js';
 import { locationRejection } from './balance_replicas.js';
 import { planRound } from './scheduler.js';
+import { isJointShard } from '../../../src/model/shard_rules.js';
+import { ShardLayout } from '../shard_layout.js';
 
 /**
  * Moves replicas off disks that are too full, to stores that still have space afterwards. It is a repair, so
@@ -26,7 +28,7 @@ function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>
   if (sources.length === 0 || clusterMovesReached(loads, limits) !== null) return null;
   const targets = [...loads.values()].filter(hasSpace).sort((a, b) => replicaScore(a) - replicaScore(b));
   if (targets.length === 0) return null;
-  for (const source of sources) {
+  for (const source of cursors.takeTurns('relieve', sources)) {
     const from = source.store.storeId;
     for (const shardId of cursors.iterate(`relieve ${from}`, view.state.shards.idsOn(from))) {
       const shard = view.state.shards.get(shardId);
@@ -42,12 +44,12 @@ function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>
 function isMovable({ view, operators }: PlanningContext, shard: ShardRecord, fromStoreId: number): boolean {
   const { shardId, replicas } = shard;
   if (operators.moveBlocker(shardId, view.nowMs) !== null || view.findLiveLeader(shardId) === undefined) return false;
-  if (view.findContradicted(shard) !== undefined) return false;
-  return replicas.every(({ replicaId, storeId, role }) =>
-    storeId === fromStoreId
-      ? role === ReplicaRole.VOTER
-      : role === ReplicaRole.LEARNER ||
-        (role === ReplicaRole.VOTER && view.isConnected(storeId) && view.isCaughtUp(shardId, replicaId)),
+  if (view.findContradicted(shard) !== undefined || isJointShard(shard)) return false;
+  return replicas.every(
+    ({ replicaId, storeId, role }) =>
+      storeId === fromStoreId ||
+      role === ReplicaRole.LEARNER ||
+      (view.isConnected(storeId) && view.isCaughtUp(shardId, replicaId)),
   );
 }
 
@@ -61,8 +63,9 @@ function planMove(
   const { shardId } = shard;
   const bytes = view.status(shardId)?.approximateBytes ?? 0;
   const from = source.store.storeId;
+  const layout = new ShardLayout(context, shard);
   for (const target of targets) {
-    if (target.spareBytes <= bytes || locationRejection(context, shard, source, target) !== null) continue;
+    if (target.spareBytes <= bytes || locationRejection(layout, source, target) !== null) continue;
     const steps = moveSteps(view, shard, from, target.store.storeId, loads);
     const reason = `the disk of store ${from} is too full`;
     const plan: OperatorPlan = { shardId, kind: 'relieve-disk', source: 'scheduler', steps, reason };

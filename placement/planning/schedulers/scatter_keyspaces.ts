@@ -1,14 +1,14 @@
-import { replicaOn } from '../../../src/model/shard_rules.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
-import type { ClusterView } from '../../view/cluster_view.js';
 import { scatterPairsPerRoundMax, scatterTolerance } from '../../limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import { moveBlocker, locationRejection, planBalancingMove } from './balance_replicas.js';
 import type { PlanningContext } from '../planning_context.js';
-import { balanceTolerance, fairShare } from './scheduler.js';
+import { balanceTolerance } from './scheduler.js';
+import { hasLabels } from '../rules/placement_rules.js';
+import { compileSlots } from '../rules/slots.js';
+import { ShardLayout } from '../shard_layout.js';
 
 /**
  * Spreads each keyspace over the stores. A keyspace that grew from one shard by splits has all of its
@@ -21,10 +21,22 @@ export function scatterKeyspaces(context: PlanningContext): OperatorPlan[] {
   for (const keyspace of context.cursors.nextKeyspaces(context.view.state.keyspaces, count)) {
     if (keyspace.phase !== 'ready') continue;
     if (context.cursors.isExhausted) break;
-    const plan = scatter(context, keyspace);
-    if (plan !== null) return [plan];
+    for (const stores of listGroups(context, keyspace)) {
+      const plan = scatter(context, keyspace, stores);
+      if (plan !== null) return [plan];
+    }
   }
   return [];
+}
+
+/** The stores of each slot. Replicas are not counted by range, so a keyspace with ranges has one group. */
+function listGroups({ view, loads }: PlanningContext, { keyspaceId, ranges }: KeyspaceRecord): StoreLoad[][] {
+  const stores = [...loads.values()].filter((l) => l.store.state === 'up');
+  if (ranges !== undefined) return [stores];
+  return compileSlots(view.keyspacePolicy(keyspaceId).base).all.map(({ on, count }) => {
+    const matching = stores.filter(({ store }) => hasLabels(store, on));
+    return matching.length < count ? stores : matching;
+  });
 }
 
 interface Share {
@@ -33,9 +45,12 @@ interface Share {
   readonly share: number;
 }
 
-function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): OperatorPlan | null {
+function scatter(
+  context: PlanningContext,
+  { keyspaceId }: KeyspaceRecord,
+  stores: readonly StoreLoad[],
+): OperatorPlan | null {
   const { view } = context;
-  const stores = [...context.loads.values()].filter((l) => l.store.state === 'up');
   const shares: Share[] = stores.map((load) => ({
     load,
     share: view.state.shards.countReplicas(keyspaceId, load.store.storeId) / load.weight,
@@ -47,10 +62,9 @@ function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): Oper
   // Moving one replica changes the difference by two, so the tolerance must be at least two.
   const tolerance = Math.max(2, mean * scatterTolerance);
   if (largest.share - smallest.share <= tolerance) return null;
-  const targetScore = fairShare(stores, storeUsage);
   for (const target of shares.toReversed()) {
     if (largest.share - target.share <= tolerance || context.cursors.isExhausted) break;
-    const plan = findMove(context, keyspaceId, largest.load, target.load, targetScore);
+    const plan = findMove(context, keyspaceId, largest.load, target.load);
     if (plan !== null) return plan;
   }
   return null;
@@ -61,7 +75,6 @@ function findMove(
   keyspaceId: number,
   source: StoreLoad,
   target: StoreLoad,
-  targetScore: number,
 ): OperatorPlan | null {
   if (!hasSpace(target)) return null;
   const { view, cursors } = context;
@@ -72,9 +85,10 @@ function findMove(
   let costly: ShardRecord | null = null;
   for (const shardId of cursors.iterate(`scatter ${keyspaceId} ${from}`, view.state.shards.idsOn(from))) {
     const shard = view.state.shards.get(shardId);
-    if (shard?.keyspaceId !== keyspaceId || replicaOn(shard, from)?.role !== ReplicaRole.VOTER) continue;
-    if (!swaps && !staysEven(view, shardId, source, target, targetScore)) continue;
-    if (moveBlocker(context, shard) !== null || locationRejection(context, shard, source, target) !== null) continue;
+    if (shard?.keyspaceId !== keyspaceId) continue;
+    if (!swaps && !staysEven(context, shardId, source, target)) continue;
+    if (moveBlocker(context, shard) !== null) continue;
+    if (locationRejection(new ShardLayout(context, shard), source, target) !== null) continue;
     const isCheap = view.findLeader(shardId)?.leaderStoreId !== from && !view.isHot(shardId);
     if (isCheap) return planBalancingMove(context, shard, move);
     costly ??= shard;
@@ -83,16 +97,10 @@ function findMove(
 }
 
 /** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
-function staysEven(
-  view: ClusterView,
-  shardId: number,
-  source: StoreLoad,
-  target: StoreLoad,
-  targetScore: number,
-): boolean {
+function staysEven({ view, peers }: PlanningContext, shardId: number, source: StoreLoad, target: StoreLoad): boolean {
   const use = shardUsage(view, shardId);
   const after = (storeUsage(target) + use) / target.weight - (storeUsage(source) - use) / source.weight;
-  return after <= balanceTolerance(targetScore);
+  return after <= balanceTolerance(peers.targetScore(target, 'usage'));
 }
 
 /** Whether balancing can compensate by moving back a shard of a keyspace with too many on the target. */

@@ -1,7 +1,7 @@
-import { operatorsPerRoundMax } from '../../limits.js';
+import { hotShardOpsMin, operatorsPerRoundMax } from '../../limits.js';
 import type { PlanningContext } from '../planning_context.js';
-import type { OperatorPlan } from '../../operators/operator.js';
-import { addInFlight, type StoreLoad } from '../../view/store_loads.js';
+import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
+import { addInFlight } from '../../view/store_loads.js';
 
 /** Examines the whole cluster and plans changes that balance it. The planner may stop after any plan. */
 export type Scheduler = (context: PlanningContext) => Iterable<OperatorPlan>;
@@ -26,12 +26,6 @@ export function* planRound(
   return plannedShardIds.size;
 }
 
-/** The amount that a store of weight 1 would have if the stores were perfectly balanced. */
-export function fairShare(stores: readonly StoreLoad[], getAmount: (load: StoreLoad) => number): number {
-  const sum = (getValue: (load: StoreLoad) => number): number => stores.reduce((all, load) => all + getValue(load), 0);
-  return stores.length === 0 ? 0 : sum(getAmount) / sum((load) => load.weight);
-}
-
 /**
  * The tolerance within which two scores count as equal. Moving one shard changes the difference by two, so a
  * tolerance below one would make shards oscillate. A difference of one percent of the fair share is not worth
@@ -39,4 +33,21 @@ export function fairShare(stores: readonly StoreLoad[], getAmount: (load: StoreL
  */
 export function balanceTolerance(targetScore: number): number {
   return Math.max(1, Math.floor(targetScore / 100));
+}
+
+/** Whether a plan would move a busy shard's work to a store from which hotShards would move it away again. */
+export function wouldOverload(context: PlanningContext, plan: Pick<OperatorPlan, 'shardId' | 'steps'>): boolean {
+  const { view, loads } = context;
+  const ops = view.shardOpsPerSecond(plan.shardId);
+  if (ops < hotShardOpsMin) return false;
+  const overloads = (from: number | undefined, to: number | undefined, work: number): boolean => {
+    const target = loads.get(to ?? 0);
+    if (target === undefined || work === 0) return false;
+    return (
+      target.work + work > Math.max(context.peers.workLevels(target).high, (loads.get(from ?? 0)?.work ?? 0) - work)
+    );
+  };
+  const { adds, removes, leaderTo } = computePlanEffect(plan);
+  if (adds.length > 0 && overloads(removes[0], adds[0], view.status(plan.shardId)?.writesPerS ?? 0)) return true;
+  return leaderTo !== 0 && overloads(view.findLeader(plan.shardId)?.leaderStoreId, leaderTo, ops);
 }

@@ -18,11 +18,11 @@ cases:
       - { replicas: '1', times: 2 }
     plans:
       - '1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint'
-  - name: a shard with a learner or a lagging replica is not moved
+  - name: a shard with a spare learner or a lagging replica is not moved
     stores: [up, up, up, up]
     shards:
       - '1 2 3!'
-      - { replicas: '1 2 3l', target: { voters: 2, learners: [3] } }
+      - { replicas: '1 2 3l', target: { voters: 2 } }
       - '1 2o 3i'
     plans: []
   - name: a draining, disconnected, full or briefly unreachable store gets no replicas
@@ -106,3 +106,13 @@ cases:
       [
         '1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint',
       ]
+  - name: an override's learner stays on its store
+    stores: [region=us, region=us, region=us, region=eu, region=eu]
+    rules: { voters: 3, on: { region: us } }
+    shards: [{ replicas: '1 2 3 4l', target: { voters: 3, learners: [4] }, times: 2 }]
+    plans: []
+  - name: a learner of the policy is balanced
+    stores: [region=us, region=us, region=us, region=eu, region=eu]
+    rules: { voters: 3, on: { region: us }, learners: [{ count: 1, on: { region: eu } }] }
+    shards: [{ replicas: '1 2 3 4l', times: 2 }]
+    plans: ['1: add learner on store 5; remove replica on store 4']

@@ -34,7 +34,7 @@ cases:
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, '1 2 3']
-    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up to date and in their final roles, and its size must be known'
   - name: two shards are not merged if the result would soon be split by size
     stores: [up, up, up]
     initialShards: 1
@@ -54,12 +54,12 @@ cases:
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3!', bytes: 1 MiB }]
-    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up to date and in their final roles, and its size must be known'
   - name: a shard is not merged into a neighbour whose number of voters was changed manually
     stores: [up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3 4', bytes: 1 MiB, target: { voters: 4 } }]
-    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up to date and in their final roles, and its size must be known'
   - name: a shard under load is not merged
     stores: [up, up, up]
     initialShards: 1
@@ -70,12 +70,18 @@ cases:
     initialShards: 0
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 1 MiB, keyspace: 2 }]
     finds: 'deferred: less than 16.0 MiB and 200000 keys; it has no neighbour'
-  - name: a keyspace whose policy has learners is not merged
+  - name: shards with learners are merged
     stores: [up, up, up, up]
     initialShards: 1
     rules: { voters: 3, learners: [{ count: 1 }] }
     shards: [{ replicas: '1 2 3 4l', bytes: 1 MiB, times: 2 }]
-    finds: 'deferred: less than 16.0 MiB and 200000 keys; not all of its replicas are up-to-date voters'
+    finds: 'merge-shards: merge into shard 2'
+  - name: the replicas first take the roles that they have in the neighbour
+    stores: [up, up, up, up]
+    initialShards: 1
+    rules: { voters: 3, learners: [{ count: 1 }] }
+    shards: [{ replicas: '1 2 3 4l', bytes: 1 MiB }, { replicas: '1 2 3l 4', bytes: 1 MiB }]
+    finds: 'merge-shards: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint; add learner on store 3; merge into shard 2'
   - name: a replica on a different store first moves to the neighbour's store
     stores: [up, up, up, up]
     initialShards: 1

@@ -198,7 +198,7 @@ cases:
     stores: [host=a, host=a, host=b]
     shards:
       - { replicas: '1 2 3', leader: 3 }
-    finds: 'blocked: two of its replicas share a host; no store can accept the replica: store 2 already holds a replica, store 3 already holds a replica, store 1 already holds a replica'
+    finds: 'blocked: two of its replicas share a host; no store can accept the replica: store 2 already holds a replica, store 3 already holds a replica'
   - name: a voter moves to a zone that has none
     stores: [zone=x, zone=x, zone=y, zone=z]
     shards:
@@ -234,3 +234,8 @@ cases:
     shards:
       - '1 2 3'
     finds: 'healthy'
+  - name: a requested learner on the only spare store replaces a lost voter
+    stores: [up, down, up, up]
+    shards:
+      - { replicas: '1 2 3 4l', target: { voters: 3, learners: [4] } }
+    finds: 'replace-down-replica: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'

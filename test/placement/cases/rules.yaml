@@ -9,7 +9,7 @@ cases:
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=hdd]
     rules: { voters: 3, on: { disk: ssd } }
     shards: ['1 2 3']
-    finds: 'blocked: 1 of its voters are not on stores with disk=ssd; no store can accept the replica: store 2 already holds a replica, store 3 already holds a replica, store 4 lacks a label that the policy requires, store 1 already holds a replica'
+    finds: 'blocked: store 3 does not have disk=ssd; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 4 lacks a label that the policy requires'
   - name: a missing voter is added only on a store with the required labels
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=ssd]
     rules: { voters: 3, on: { disk: ssd } }
@@ -79,7 +79,7 @@ cases:
     stores: [zone=a, zone=b, zone=a, zone=c draining, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3 4l']
-    finds: 'remove-learner: remove replica on store 4'
+    finds: 'drain-replica: add learner on store 5; remove replica on store 4'
   - name: reducing five voters to three removes those that contribute least to the zone spread
     stores: [zone=a, zone=a, zone=b, zone=b, zone=c]
     rules: { voters: 3 }
@@ -135,3 +135,23 @@ cases:
     rules: { voters: 3, over: 3 }
     shards: [{ replicas: '1 2 3', leader: 1 }]
     finds: 'drain-replica: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint'
+  - name: a drain waits if it would break the required spread
+    stores: [zone=a, zone=b, zone=c draining, zone=a]
+    rules: { voters: 3, over: 3 }
+    shards: ['1 2 3']
+    finds: 'blocked: store 3 is being drained; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 4 would concentrate replicas in one zone'
+  - name: a shard is split although its rule cannot be met
+    stores: [zone=b, zone=b, zone=c]
+    rules: { voters: 3, leader: { zone: a } }
+    shards: [{ replicas: '1 2 3', bytes: 300 MiB }]
+    finds: 'split-shard: split near the middle'
+  - name: under a mistyped label, a lost voter is replaced in its region
+    stores: [region=eu, region=eu, region=eu down, region=us, region=eu]
+    rules: { voters: 3, on: { region: EU } }
+    shards: ['1 2 3']
+    finds: 'replace-down-replica: add learner on store 5; enter joint: promote store 5, remove store 3; leave joint'
+  - name: a voter leaves the only store that can hold the learner
+    stores: [up, up, disk=hdd, up]
+    rules: { voters: 3, learners: [{ count: 1, on: { disk: hdd } }] }
+    shards: ['1 2 3']
+    finds: 'add-learner: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint; add learner on store 3'

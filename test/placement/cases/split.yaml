@@ -19,7 +19,7 @@ cases:
   - name: a shard with a replica that lags is split later
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3!', bytes: 300 MiB }]
-    finds: 'deferred: 300.0 MiB, above 256.0 MiB; not all of its replicas are up-to-date voters'
+    finds: 'deferred: 300.0 MiB, above 256.0 MiB; not all of its replicas are up to date and in their final roles'
   - name: a large shard is repaired before it is split
     stores: [up, up, up]
     shards: [{ replicas: '1 2', bytes: 300 MiB }]
@@ -45,3 +45,7 @@ cases:
     perStore: 2
     shards: [{ replicas: '1', bytes: 200 MiB }, { replicas: '1' }]
     finds: 'healthy'
+  - name: a shard is split although no store can replace its lost voter
+    stores: [up, up, down]
+    shards: [{ replicas: '1 2 3', bytes: 300 MiB }]
+    finds: 'split-shard: split near the middle'

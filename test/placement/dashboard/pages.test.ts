@@ -129,7 +129,7 @@ t.test("a keyspace's page shows its ranges, those that cannot be met first", asy
   const readRows = async () => (await look(cluster, 'keyspace', { keyspace: 'ks' })).policy;
   await cluster.until('the range is blocked', async () => (await readRows())[0]?.state === 'blocked');
   assertMatch(t, await readRows(), [
-    { keys: 'prefix b/', rules: '5 voters', detail: /3 of 5 voters; no store can accept the replica/ },
+    { keys: 'prefix b/', rules: '5 voters', detail: /needs 5 hosts for its replicas, but the cluster has 3/ },
     { keys: 'prefix a/', rules: '1 voter', state: 'met' },
     { keys: 'all other keys', rules: '3 voters', state: 'met' },
   ]);

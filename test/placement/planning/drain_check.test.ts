@@ -8,8 +8,7 @@ const onThree = { replicas: { 1: 'v', 2: 'v', 3: 'v' } };
 const ssd: StoreSpec = { labels: { disk: 'ssd' } };
 
 function rejection(spec: ViewSpec, storeId: number): string | undefined {
-  const { view, loads } = fixedView(spec);
-  return findDrainError(view, loads(), storeId)?.message;
+  return findDrainError(fixedView(spec).context(), storeId)?.message;
 }
 
 t.test('a drain needs as many other hosts as there are replicas, and explains why stores are ineligible', (t) => {

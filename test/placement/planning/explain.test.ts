@@ -82,7 +82,7 @@ t.test('a dry run counts the changes that a policy would cause, and changes noth
   const changes = finish(
     planPolicy(planning, planning.view.state.keyspaces.find(1), new ResolvedPolicy(plainRules(5))),
   );
-  t.strictSame(changes, ['2 shards: add-replica', 'store 4 gets 1 replica', 'store 5 gets 1 replica']);
+  t.strictSame(changes, ['2 shards: add-replica', 'store 4 gets 2 replicas', 'store 5 gets 2 replicas']);
   const shard = must(planning.view.state.shards.get(1), 'a shard');
   t.equal(planning.view.effectiveRules(shard).voters, 3, 'the rules are as before');
 });

@@ -32,6 +32,7 @@ function loadsOf(stores: Case['stores']): StoreLoad[] {
     weight,
     replicas: 0,
     bytes: 0,
+    freeBytes: Infinity,
     spareBytes: Infinity,
     leaders,
     work: 0,

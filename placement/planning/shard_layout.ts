@@ -1,0 +1,299 @@
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
+import { hostLabelKey } from '../../src/model/store_labels.js';
+import type { ShardRecord, StoreRecord } from '../state/state_records.js';
+import type { ClusterView } from '../view/cluster_view.js';
+import { hasSpace, type StoreLoad } from '../view/store_loads.js';
+import type { Rejection, RejectionKind } from './blocking_reason.js';
+import { findRejection, replicaScore } from './choose_target.js';
+import { countOnSameMachine, isOnSeparateHost } from './isolation.js';
+import type { PlanningContext } from './planning_context.js';
+import {
+  assignLearners,
+  compareFits,
+  computeFit,
+  type Criterion,
+  type DiskRoom,
+  findRegression,
+  type Fit,
+  type Layout,
+  readLayout,
+  requirements,
+} from './rules/fit.js';
+import { allowsValue, labelValue } from './rules/placement_rules.js';
+import { searchLayout } from './rules/search.js';
+import { compileSlots, mayHold, type SlotRole, type Slots } from './rules/slots.js';
+
+/** A new replica of a shard. */
+export interface NewReplica {
+  readonly role: SlotRole;
+  /** The store whose replica it replaces, or 0. */
+  readonly from: number;
+  /**
+   * - `repair` replaces a lost voter, which meets no rule any more. It takes the best store that is left.
+   * - `rule` makes no requirement worse.
+   * - `balance` makes no criterion worse.
+   */
+  readonly purpose: 'repair' | 'rule' | 'balance';
+}
+
+const rejections: Readonly<Record<Criterion, RejectionKind>> = {
+  sharedHosts: 'sharesHost',
+  misplacedVoters: 'labels',
+  overfilledDisks: 'noRoom',
+  missingLocations: 'labels',
+  missingLeader: 'leaderPlace',
+  missingZones: 'fewerZones',
+  missingLearners: 'labels',
+  missingPinned: 'pinned',
+  unevenZones: 'fewerZones',
+  fillingDisks: 'diskFilling',
+  sharedZones: 'fewerZones',
+  zoneExcess: 'fewerZones',
+  innerPairs: 'fewerZones',
+  missingSuccessors: 'successorPlace',
+  machinePairs: 'sharesMachine',
+};
+
+const roomRanks: Readonly<Record<DiskRoom, number>> = { ample: 0, filling: 1, overfilled: 2 };
+
+/** Applies the matcher (rules/fit.ts) to one shard and the present state of the stores. */
+export class ShardLayout {
+  readonly context: PlanningContext;
+  readonly shard: ShardRecord;
+  readonly slots: Slots;
+  readonly current: Layout;
+  #fit: Fit | undefined;
+  #bytes: number | undefined;
+
+  constructor(context: PlanningContext, shard: ShardRecord, slots = findSlots(context.view, shard)) {
+    this.context = context;
+    this.shard = shard;
+    this.slots = slots;
+    this.current = readLayout(context.view.state, shard);
+  }
+
+  get fit(): Fit {
+    return (this.#fit ??= computeFit(this.slots, this.current));
+  }
+
+  roleOn(storeId: number): SlotRole {
+    return this.current.learners.some((store) => store.storeId === storeId) ? 'learner' : 'voter';
+  }
+
+  /** The learners that are lost, or that neither a rule nor an override asks for. */
+  listSpareLearners(): StoreRecord[] {
+    const { learners } = this.current;
+    if (learners.length === 0) return [];
+    const lost = learners.filter(({ storeId }) => this.isLost(storeId) && !this.slots.pinned.includes(storeId));
+    const others = learners.filter((store) => !lost.includes(store));
+    others.sort((a, b) => Number(a.state === 'draining') - Number(b.state === 'draining'));
+    return [...lost, ...assignLearners(this.slots, others).spare];
+  }
+
+  /** An administrator drains a store that does not respond in order to rebuild its replicas at once. */
+  isLost(storeId: number): boolean {
+    const { view } = this.context;
+    if (view.isDown(storeId) || view.isQuarantined(replicaOn(this.shard, storeId)?.replicaId ?? 0)) return true;
+    return view.state.stores.get(storeId)?.state === 'draining' && !view.isReachable(storeId);
+  }
+
+  without(...storeIds: readonly number[]): Layout {
+    const stays = ({ storeId }: StoreRecord): boolean => !storeIds.includes(storeId);
+    return { voters: this.current.voters.filter(stays), learners: this.current.learners.filter(stays) };
+  }
+
+  /** Rates another layout, including the disks that would receive a copy. */
+  rate(layout: Layout): Fit {
+    const copies: DiskRoom[] = [];
+    for (const { storeId } of [...layout.voters, ...layout.learners]) {
+      if (replicaOn(this.shard, storeId) === undefined) copies.push(this.#findRoom(this.context.loads.get(storeId)));
+    }
+    return computeFit(this.slots, layout, copies);
+  }
+
+  /** Returns the layout after an addition. If the store has a learner, the addition is its promotion. */
+  with({ role, from }: NewReplica, store: StoreRecord): Layout {
+    const { voters, learners } = this.without(from, store.storeId);
+    return role === 'voter' ? { voters: [...voters, store], learners } : { voters, learners: [...learners, store] };
+  }
+
+  /** Returns why the store may not get the replica, or null if it may. */
+  findRejection(addition: NewReplica, target: StoreLoad): RejectionKind | null {
+    if (replicaOn(this.shard, target.store.storeId) !== undefined) return 'holdsReplica';
+    return (
+      this.#rejectStore(addition, target) ?? this.#rejectFit(addition, this.rate(this.with(addition, target.store)))
+    );
+  }
+
+  mayPromote(addition: NewReplica, learner: StoreRecord): boolean {
+    const load = this.context.loads.get(learner.storeId);
+    if (load === undefined || this.isLost(learner.storeId) || this.#rejectStore(addition, load) !== null) return false;
+    return this.#rejectFit(addition, this.rate(this.with(addition, learner))) === null;
+  }
+
+  /** Chooses the store with the best fit, and among those the one with the lowest replica score. */
+  findTarget(addition: NewReplica): { readonly store: StoreRecord; readonly fit: Fit } | null {
+    let best: { load: StoreLoad; store: StoreRecord; fit: Fit } | null = null;
+    for (const alike of this.context.classifyStores(this.slots)) {
+      const load = this.#chooseAmong(addition, alike);
+      if (load === null) continue;
+      const { store } = load;
+      const fit = this.rate(this.with(addition, store));
+      if (this.#rejectFit(addition, fit) !== null) continue;
+      if (best === null || (compareFits(fit, best.fit) || compareLoads(load, best.load)) < 0)
+        best = { load, store, fit };
+    }
+    return best;
+  }
+
+  /** Says for each store why it does not help. */
+  listRejections(addition: NewReplica): Rejection[] {
+    const rejected: Rejection[] = [];
+    for (const alike of this.context.classifyStores(this.slots)) {
+      /** A requirement that one of these stores would break, all of them would. */
+      let broken: RejectionKind | null | undefined;
+      const reject = (load: StoreLoad): RejectionKind | null => {
+        if (replicaOn(this.shard, load.store.storeId) !== undefined) return 'holdsReplica';
+        if (!mayHold(this.slots, addition.role, load.store)) return 'labels';
+        const kind = this.#rejectStore(addition, load) ?? (this.#findRoom(load) === 'overfilled' ? 'noRoom' : null);
+        if (kind !== null) return kind;
+        if (broken === undefined) broken = this.findRejection(addition, load);
+        return broken;
+      };
+      for (const load of alike) {
+        const kind = load.store.storeId === addition.from ? null : reject(load);
+        if (kind !== null) rejected.push({ storeId: load.store.storeId, kind });
+      }
+    }
+    return rejected.sort((a, b) => a.storeId - b.storeId);
+  }
+
+  /**
+   * Finds a layout that meets the requirements without the lost and draining replicas. If `needed` allows it,
+   * learners that are missing now may stay missing.
+   */
+  search(needed: 'voters' | 'learners' | 'pinned'): Layout | null {
+    const { rules, pinned } = this.slots;
+    const { learners } = this.current;
+    const present = pinned.filter((id) => learners.some(({ storeId }) => storeId === id));
+    let found = this.#searchFor(this.slots);
+    if (needed !== 'pinned' && present.length < pinned.length) found ??= this.#searchFor(compileSlots(rules, present));
+    if (found !== null || needed !== 'voters' || this.fit.missingLearners === 0) return found;
+    const filled = assignLearners(this.slots, learners).filled.map(({ on }) => ({ count: 1, on: [...on] }));
+    return this.#searchFor(compileSlots({ ...rules, learners: filled }, present));
+  }
+
+  /**
+   * Whether a store may get a voter. While voters are misplaced anyway, a store without the required labels
+   * qualifies if it takes the data to no new region, and to no other new value that the policy rules out.
+   */
+  mayVoteOn(store: StoreRecord): boolean {
+    const { slots, current } = this;
+    if (mayHold(slots, 'voter', store)) return true;
+    if (this.fit.misplacedVoters === 0) return false;
+    const named = slots.all.flatMap(({ role, on }) => (role === 'voter' ? on : []));
+    const isKnown = (key: string): boolean =>
+      current.voters.some((voter) => labelValue(voter, key) === labelValue(store, key));
+    return (
+      isKnown('region') &&
+      named.every(
+        (rule) => rule.key === hostLabelKey || isKnown(rule.key) || allowsValue(rule, labelValue(store, rule.key)),
+      )
+    );
+  }
+
+  #searchFor(slots: Slots): Layout | null {
+    const { shard, context, current } = this;
+    if (!context.hasLayout(slots)) return null;
+    const leaving = [...current.voters, ...current.learners]
+      .filter(({ storeId, state }) => state === 'draining' || this.isLost(storeId))
+      .map(({ storeId }) => storeId);
+    // A store that has a replica needs no room to change its role.
+    const rank = (load: StoreLoad): number =>
+      replicaOn(shard, load.store.storeId) ? 0 : roomRanks[this.#findRoom(load)];
+    const targets = [...context.loads.values()]
+      .filter((load) => load.acceptsReplicas && rank(load) < roomRanks.overfilled)
+      .filter(({ store: { storeId } }) => !leaving.includes(storeId) && context.view.canCopyTo(shard.shardId, storeId))
+      .sort((a, b) => rank(a) - rank(b) || compareLoads(a, b))
+      .map(({ store }) => store);
+    return searchLayout(slots, targets, this.without(...leaving));
+  }
+
+  /** Stores that the rules treat alike differ only in their disks, their machines and their scores. */
+  #chooseAmong(addition: NewReplica, alike: readonly StoreLoad[]): StoreLoad | null {
+    const { voters } = this.without(addition.from);
+    let best: StoreLoad | null = null;
+    let bestPenalty = Infinity;
+    const isBetter = (load: StoreLoad, penalty: number): boolean =>
+      best === null || (penalty - bestPenalty || compareLoads(load, best)) < 0;
+    for (const load of alike) {
+      const roomPenalty = roomRanks[this.#findRoom(load)] * (voters.length + 1);
+      // In a large cluster, this skips most stores before the costly checks.
+      if (!isBetter(load, roomPenalty) || replicaOn(this.shard, load.store.storeId) !== undefined) continue;
+      const penalty = roomPenalty + countOnSameMachine(load.store, voters);
+      if (!isBetter(load, penalty) || this.#rejectStore(addition, load) !== null) continue;
+      best = load;
+      bestPenalty = penalty;
+    }
+    return best;
+  }
+
+  #findRoom(load: StoreLoad | undefined): DiskRoom {
+    this.#bytes ??= this.context.view.status(this.shard.shardId)?.approximateBytes ?? 0;
+    if (load === undefined || load.freeBytes < this.#bytes) return 'overfilled';
+    return load.spareBytes > this.#bytes ? 'ample' : 'filling';
+  }
+
+  #rejectStore({ role, from }: NewReplica, load: StoreLoad): RejectionKind | null {
+    const { view } = this.context;
+    const { store } = load;
+    const hasLabels =
+      role === 'voter'
+        ? this.mayVoteOn(store)
+        : mayHold(this.slots, role, store) || this.slots.pinned.includes(store.storeId);
+    if (!hasLabels) return 'labels';
+    if (!load.acceptsReplicas) return findRejection(view, load);
+    const { voters, learners } = this.without(from, store.storeId);
+    if (!isOnSeparateHost(store, voters) || !isOnSeparateHost(store, learners)) return 'sharesHost';
+    return view.canCopyTo(this.shard.shardId, store.storeId) ? null : 'unreachable';
+  }
+
+  #rejectFit({ role, from, purpose }: NewReplica, after: Fit): RejectionKind | null {
+    if (purpose === 'repair') return null;
+    let before = this.fit;
+    if (from === 0) {
+      if (role === 'learner' && findRegression(after, before, requirements) === null) return 'labels';
+      // A misplaced voter is better than none, as far as mayVoteOn() allows it.
+      before = { ...before, misplacedVoters: after.misplacedVoters };
+    } else if (!hasSpace(this.context.loads.get(from))) {
+      // Nearly full stores may even out their replicas.
+      before = { ...before, fillingDisks: 1 };
+    }
+    const criterion = purpose === 'rule' ? findRegression(before, after, requirements) : findRegression(before, after);
+    return criterion === null ? null : rejections[criterion];
+  }
+}
+
+/** Whether all replicas are up to date, and none is about to be promoted or removed. */
+export function isSettled(context: PlanningContext, shard: ShardRecord): boolean {
+  if (!context.view.isHealthy(shard)) return false;
+  if (shard.replicas.every(({ role }) => role === ReplicaRole.VOTER)) return true;
+  return !isJointShard(shard) && new ShardLayout(context, shard).listSpareLearners().length === 0;
+}
+
+/** An override's learner is not required while its store is down or draining. */
+function findSlots(view: ClusterView, shard: ShardRecord): Slots {
+  const { rules, override } = view.policyOf(shard);
+  const pinned = override?.learnerStoreIds.filter((storeId) => {
+    const store = view.state.stores.get(storeId);
+    if (store === undefined || store.state === 'draining' || view.isDown(storeId)) return false;
+    // A shard target keeps a learner, but does not bring it back.
+    return view.state.usesOverrides || replicaOn(shard, storeId) !== undefined;
+  });
+  return compileSlots(rules, pinned);
+}
+
+function compareLoads(a: StoreLoad, b: StoreLoad): number {
+  return replicaScore(a) - replicaScore(b) || a.store.storeId - b.store.storeId;
+}
