@@ -41,6 +41,7 @@ export const nightlyParts = {
       'compat/older_upgrades.',
       'compat/placement_recovery.',
       'compat/rollback.',
+      'compat/settled_layout.',
       'compat/stored_data_317fdd80.',
       'compat/stored_data_4643a14e.',
       'compat/stored_data_6c698baf.',
