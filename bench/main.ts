@@ -41,6 +41,7 @@ const workloads: Readonly<Record<string, string>> = {
   bindings: 'a comparison of the two production RocksDB bindings',
   placement_scale: 'the stalls of placement with 500 modelled stores and 1,000,000 shards',
   scheduling: 'the data that the planner copies when stores and zones come and go, and how it spreads load',
+  planning: "the planner's CPU time with 100,000 shards",
   hot_range: 'the time until the load of one shard has spread over six stores',
   store_peers: 'the CPU time of a put on 12 stores, by the number of peers of a store',
   routes: "a new client's first get in a keyspace with many shards",
