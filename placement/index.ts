@@ -58,6 +58,9 @@
  * carried out returns a structured blocking reason (planning/blocking_reason.ts). planning/explain.ts calls
  * the same functions to explain the decisions about one shard or store.
  *
+ * One matcher rates the layout of a shard against its rules (planning/rules/fit.ts). Creation, checkers,
+ * schedulers, drains and manual changes all ask it, and a change that is blocked holds back no other one.
+ *
  * Operators that copy data or that an administrator requested survive a change of the placement leader,
  * because the log records what the next leader needs to resume them (operators/operator_journal.ts).
  *
@@ -130,7 +133,6 @@
  *
  * Missing:
  *
- * - Shards with learners cannot be merged, so a keyspace whose policy has learners is never merged.
  * - Each new leader restarts the measurement of a drain's rate.
  * - A merge in progress can be rolled back only through the target's log, so the source shard is unavailable
  *   while the target has no quorum.

@@ -32,7 +32,9 @@ export function findDrainError(context: PlanningContext, storeId: number): Typed
       rules.voters === policyVoters
         ? namePolicy({ range }, view.state.keyspaces.find(shard.keyspaceId).name)
         : `shard ${shardId}`;
-    return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${what} ${problem}`);
+    const remedy =
+      view.state.keyspaces.find(shard.keyspaceId).rules === undefined ? '' : '; add a store or change the policy first';
+    return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${what} ${problem}${remedy}`);
   }
   return null;
 }

@@ -1,5 +1,8 @@
 import { hostLabelKey, machineLabelKey } from '../../src/model/store_labels.js';
 import type { StoreRecord } from '../state/state_records.js';
+import { getOrInsert } from '../../src/base/maps.js';
+import { replicaCountMax } from '../limits.js';
+import { labelValue } from './rules/placement_rules.js';
 
 /**
  * Three labels keep the replicas of a shard in separate failure domains.
@@ -13,24 +16,53 @@ import type { StoreRecord } from '../state/state_records.js';
  *   (rules/refinements.ts).
  */
 export function hostLabel(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
-  const label = store.labels.find((l) => l.key === hostLabelKey);
-  // The NUL prefix keeps this generated name from colliding with a real label.
-  return label === undefined ? `\u0000store ${store.storeId}` : label.value;
+  return locate(store).host;
+}
+
+interface Site {
+  readonly host: string;
+  readonly machine: string;
+}
+
+/** The matcher compares these names for every replica, and building them each time would dominate it. */
+const sites = new WeakMap<object, Site>();
+
+function locate(store: Pick<StoreRecord, 'storeId' | 'labels'>): Site {
+  return getOrInsert(sites, store, () => {
+    const [host, machine] = [hostLabelKey, machineLabelKey].map(
+      (key) => store.labels.find((l) => l.key === key)?.value,
+    );
+    // The NUL prefix keeps a generated name from colliding with a real label.
+    const own = `\u0000store ${store.storeId}`;
+    return { host: host ?? own, machine: host ?? (machine === undefined ? own : `\u0000machine ${machine}`) };
+  });
 }
 
 export function distinctHosts(stores: readonly StoreRecord[]): number {
-  return new Set(stores.map(hostLabel)).size;
+  return countDistinct(stores.map(hostLabel));
 }
 
 /** Counts the distinct values of a label. All stores without the label count as one value. */
 export function distinctValues(stores: readonly StoreRecord[], label: string): number {
-  return new Set(stores.map((store) => store.labels.find((l) => l.key === label)?.value ?? '')).size;
+  return countDistinct(listValues(stores, label));
+}
+
+export function listValues(stores: readonly StoreRecord[], label: string): string[] {
+  return stores.map((store) => labelValue(store, label) ?? '');
+}
+
+export function countDistinct(names: readonly string[]): number {
+  // For the few replicas of a shard, a Set costs more than comparing all pairs.
+  if (names.length > replicaCountMax) return new Set(names).size;
+  return names.reduce((count, name, at) => count + Number(names.indexOf(name) === at), 0);
 }
 
 /** Returns the size of the largest group of stores that have the same value of a label. */
 export function largestShare(stores: readonly StoreRecord[], label: string): number {
-  // This runs for the few voters of every shard, where a Map costs more than comparing all pairs.
-  const values = stores.map((store) => store.labels.find((l) => l.key === label)?.value ?? '');
+  return countMostFrequent(listValues(stores, label));
+}
+
+export function countMostFrequent(values: readonly string[]): number {
   let largest = 0;
   for (const value of values) {
     let count = 0;
@@ -48,9 +80,7 @@ export function isOnSeparateHost(store: StoreRecord, others: readonly StoreRecor
 
 /** Returns a name that is equal for the stores that are known to run on one machine. */
 export function machineName(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
-  const hasHost = store.labels.some((l) => l.key === hostLabelKey);
-  const label = hasHost ? undefined : store.labels.find((l) => l.key === machineLabelKey);
-  return label === undefined ? hostLabel(store) : `\u0000machine ${label.value}`;
+  return locate(store).machine;
 }
 
 /** Counts the other stores that run on the machine of `store`. */
@@ -66,8 +96,8 @@ export function countMachinePairs(stores: readonly StoreRecord[]): number {
 
 export function countEqualPairs(names: readonly string[]): number {
   let pairs = 0;
-  for (const [at, name] of names.entries()) {
-    for (let earlier = 0; earlier < at; earlier++) if (names[earlier] === name) pairs++;
+  for (let at = 1; at < names.length; at++) {
+    for (let earlier = 0; earlier < at; earlier++) if (names[earlier] === names[at]) pairs++;
   }
   return pairs;
 }

@@ -43,6 +43,8 @@ export function judgeManualChange(
   const warnings = listRisks(before, after);
   if (broken !== null && broken !== undone)
     warnings.unshift(`the shard would not meet its policy: ${describeViolation(broken, slots, after.current)}`);
+  if (undone !== null && addLearnerOn !== undefined)
+    warnings.push(`an override would also keep the learner on store ${addLearnerOn}`);
   if (before.rate(after.current).overfilledDisks > 0) warnings.push(`store ${adds.join()} would exceed its capacity`);
   return { undoneBecause: undone === null ? null : describeViolation(undone, slots, after.current), warnings };
 }

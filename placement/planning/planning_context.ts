@@ -1,4 +1,4 @@
-import { appendTo, getOrInsert } from '../../src/base/maps.js';
+import { getOrInsert } from '../../src/base/maps.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -10,9 +10,10 @@ import { locationPath, type PlacementRules } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 import { searchLayout } from './rules/search.js';
 import { findShortage } from './rules/shortage.js';
-import { classifyStore, compileSlots, mayHold, type Slots } from './rules/slots.js';
+import { compileSlots, mayHold, type Slots } from './rules/slots.js';
 import { StorePeers } from './store_peers.js';
 import { StorePools } from './store_pools.js';
+import { StoreClasses } from './store_classes.js';
 
 /** The input of checkers and schedulers. It is valid until the planner pauses. */
 export class PlanningContext {
@@ -30,7 +31,7 @@ export class PlanningContext {
   #openStores: number | undefined;
   readonly #values = new Map<string, number>();
   readonly #machineCounts = new Map<string, number>();
-  readonly #classes = new Map<string, StoreLoad[][]>();
+  readonly #classes = new Map<string, StoreClasses>();
   readonly #layouts = new Map<string, boolean>();
   readonly #shortages = new Map<string, string | null>();
 
@@ -77,19 +78,13 @@ export class PlanningContext {
     return getOrInsert(this.#values, `${depth} ${slots.votersId}`, () => this.#countDistinct(slots, locate));
   }
 
-  /** Groups the stores that the rules treat alike. */
-  classifyStores(slots: Slots): readonly (readonly StoreLoad[])[] {
-    return getOrInsert(this.#classes, `${slots.id} ${slots.pinned.join()}`, () => {
-      const classes = new Map<string | number, StoreLoad[]>();
-      for (const [storeId, load] of this.loads)
-        appendTo(classes, slots.pinned.includes(storeId) ? storeId : classifyStore(slots, load.store), load);
-      return [...classes.values()];
-    });
+  classifyStores(slots: Slots): StoreClasses {
+    return getOrInsert(this.#classes, slots.id, () => new StoreClasses(slots, this.loads));
   }
 
   /** Whether the stores that can keep replicas have a layout at all. This spares each shard a vain search. */
   hasLayout(slots: Slots): boolean {
-    return getOrInsert(this.#layouts, `${slots.id} ${slots.pinned.join()}`, () => {
+    return getOrInsert(this.#layouts, slots.id, () => {
       const stores = [...this.loads.values()].flatMap(({ store, isDown }) =>
         isDown || store.state === 'draining' ? [] : store,
       );

@@ -14,15 +14,17 @@ import {
   computeFit,
   type Criterion,
   type DiskRoom,
+  extendLayout,
   findRegression,
   type Fit,
   type Layout,
   readLayout,
   requirements,
 } from './rules/fit.js';
-import { allowsValue, labelValue } from './rules/placement_rules.js';
+import { allowsValue, hasLabels, labelValue } from './rules/placement_rules.js';
 import { searchLayout } from './rules/search.js';
 import { compileSlots, mayHold, type SlotRole, type Slots } from './rules/slots.js';
+import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
 
 /** A new replica of a shard. */
 export interface NewReplica {
@@ -91,6 +93,24 @@ export class ShardLayout {
     return [...lost, ...assignLearners(this.slots, others).spare];
   }
 
+  /** Spare learners that stay while a rule matches no store, so that a mistyped label deletes no copy. */
+  listStandIns(): StoreRecord[] {
+    const { context, slots, shard } = this;
+    if (
+      this.fit.missingLearners === 0 ||
+      this.fit.sharedHosts > 0 ||
+      this.current.voters.some(({ storeId }) => this.isLost(storeId))
+    )
+      return [];
+    const { all } = context.classifyStores(slots);
+    const unmatched = slots.learners.filter(({ on }) => !all.some(({ example }) => hasLabels(example, on)));
+    const hasData = (storeId: number): boolean =>
+      context.view.findProgress(shard.shardId, replicaOn(shard, storeId)?.replicaId ?? 0)?.snapshot?.delivered ?? true;
+    return this.listSpareLearners()
+      .filter(({ storeId, state }) => state !== 'draining' && !this.isLost(storeId) && hasData(storeId))
+      .slice(0, unmatched.length);
+  }
+
   /** An administrator drains a store that does not respond in order to rebuild its replicas at once. */
   isLost(storeId: number): boolean {
     const { view } = this.context;
@@ -114,8 +134,7 @@ export class ShardLayout {
 
   /** Returns the layout after an addition. If the store has a learner, the addition is its promotion. */
   with({ role, from }: NewReplica, store: StoreRecord): Layout {
-    const { voters, learners } = this.without(from, store.storeId);
-    return role === 'voter' ? { voters: [...voters, store], learners } : { voters, learners: [...learners, store] };
+    return extendLayout(this.without(from, store.storeId), role, store);
   }
 
   /** Returns why the store may not get the replica, or null if it may. */
@@ -132,11 +151,16 @@ export class ShardLayout {
     return this.#rejectFit(addition, this.rate(this.with(addition, learner))) === null;
   }
 
-  /** Chooses the store with the best fit, and among those the one with the lowest replica score. */
-  findTarget(addition: NewReplica): { readonly store: StoreRecord; readonly fit: Fit } | null {
+  /**
+   * Chooses the store with the best fit, and among those the one with the lowest replica score. It may skip
+   * stores whose fit is no better than `toBeat`.
+   */
+  findTarget(addition: NewReplica, toBeat?: Fit): { readonly store: StoreRecord; readonly fit: Fit } | null {
     let best: { load: StoreLoad; store: StoreRecord; fit: Fit } | null = null;
-    for (const alike of this.context.classifyStores(this.slots)) {
-      const load = this.#chooseAmong(addition, alike);
+    const rest = this.without(addition.from);
+    for (const { loads, bound } of this.context.classifyStores(this.slots).rank(rest, addition.role)) {
+      if (best === null ? toBeat && compareFits(bound, toBeat) >= 0 : compareFits(bound, best.fit) > 0) break;
+      const load = this.#chooseAmong(addition, loads, rest);
       if (load === null) continue;
       const { store } = load;
       const fit = this.rate(this.with(addition, store));
@@ -150,12 +174,13 @@ export class ShardLayout {
   /** Says for each store why it does not help. */
   listRejections(addition: NewReplica): Rejection[] {
     const rejected: Rejection[] = [];
-    for (const alike of this.context.classifyStores(this.slots)) {
+    for (const { example, loads: alike } of this.context.classifyStores(this.slots).all) {
+      const isAllowed = mayHold(this.slots, addition.role, example);
       /** A requirement that one of these stores would break, all of them would. */
       let broken: RejectionKind | null | undefined;
       const reject = (load: StoreLoad): RejectionKind | null => {
         if (replicaOn(this.shard, load.store.storeId) !== undefined) return 'holdsReplica';
-        if (!mayHold(this.slots, addition.role, load.store)) return 'labels';
+        if (!isAllowed) return 'labels';
         const kind = this.#rejectStore(addition, load) ?? (this.#findRoom(load) === 'overfilled' ? 'noRoom' : null);
         if (kind !== null) return kind;
         if (broken === undefined) broken = this.findRejection(addition, load);
@@ -192,15 +217,11 @@ export class ShardLayout {
     const { slots, current } = this;
     if (mayHold(slots, 'voter', store)) return true;
     if (this.fit.misplacedVoters === 0) return false;
-    const named = slots.all.flatMap(({ role, on }) => (role === 'voter' ? on : []));
     const isKnown = (key: string): boolean =>
       current.voters.some((voter) => labelValue(voter, key) === labelValue(store, key));
-    return (
-      isKnown('region') &&
-      named.every(
-        (rule) => rule.key === hostLabelKey || isKnown(rule.key) || allowsValue(rule, labelValue(store, rule.key)),
-      )
-    );
+    const permits = (rule: LabelRule): boolean =>
+      rule.key === hostLabelKey || isKnown(rule.key) || allowsValue(rule, labelValue(store, rule.key));
+    return isKnown('region') && slots.all.every(({ role, on }) => role === 'learner' || on.every(permits));
   }
 
   #searchFor(slots: Slots): Layout | null {
@@ -221,8 +242,7 @@ export class ShardLayout {
   }
 
   /** Stores that the rules treat alike differ only in their disks, their machines and their scores. */
-  #chooseAmong(addition: NewReplica, alike: readonly StoreLoad[]): StoreLoad | null {
-    const { voters } = this.without(addition.from);
+  #chooseAmong(addition: NewReplica, alike: readonly StoreLoad[], { voters }: Layout): StoreLoad | null {
     let best: StoreLoad | null = null;
     let bestPenalty = Infinity;
     const isBetter = (load: StoreLoad, penalty: number): boolean =>
@@ -248,11 +268,11 @@ export class ShardLayout {
   #rejectStore({ role, from }: NewReplica, load: StoreLoad): RejectionKind | null {
     const { view } = this.context;
     const { store } = load;
-    const hasLabels =
+    const isAllowed =
       role === 'voter'
         ? this.mayVoteOn(store)
         : mayHold(this.slots, role, store) || this.slots.pinned.includes(store.storeId);
-    if (!hasLabels) return 'labels';
+    if (!isAllowed) return 'labels';
     if (!load.acceptsReplicas) return findRejection(view, load);
     const { voters, learners } = this.without(from, store.storeId);
     if (!isOnSeparateHost(store, voters) || !isOnSeparateHost(store, learners)) return 'sharesHost';
@@ -279,7 +299,9 @@ export class ShardLayout {
 export function isSettled(context: PlanningContext, shard: ShardRecord): boolean {
   if (!context.view.isHealthy(shard)) return false;
   if (shard.replicas.every(({ role }) => role === ReplicaRole.VOTER)) return true;
-  return !isJointShard(shard) && new ShardLayout(context, shard).listSpareLearners().length === 0;
+  const layout = new ShardLayout(context, shard);
+  const spare = layout.listSpareLearners().length;
+  return !isJointShard(shard) && (spare === 0 || spare === layout.listStandIns().length);
 }
 
 /** An override's learner is not required while its store is down or draining. */

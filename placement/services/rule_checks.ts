@@ -110,7 +110,7 @@ export function* findNewContradiction(
   for (const [rules, range] of policy.distinct) {
     const problem = known.has(compileSlots(rules).id) ? null : findContradiction(rules);
     if (problem !== null)
-      return `the rules of ${namePolicy({ range }, name)} contradict each other: ${problem}; change one of them`;
+      return `the rules of ${namePolicy({ range }, name)} contradict each other: ${problem}; change one of them${range ? ', or lift an inherited one, as in leader: []' : ''}`;
     yield 1;
   }
   return null;

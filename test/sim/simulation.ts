@@ -355,7 +355,6 @@ class Simulation {
 
   async #converge(): Promise<void> {
     await this.#faults.cancelDrains();
-    await this.#profileRun?.withdrawLearners();
     await this.#rangeRules.finish(() => this.#observe(false));
     const clients = [
       this.#workload,

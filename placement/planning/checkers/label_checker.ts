@@ -2,7 +2,6 @@ import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
 import { minEqualPairs } from '../isolation.js';
 import {
-  type Fit,
   compareFits,
   type Criterion,
   findImprovement,
@@ -43,7 +42,7 @@ export function checkLabels(layout: ShardLayout): CheckResult {
   const violation = findViolation(fit, voterRequirements);
   let optional: CheckResult | undefined;
   for (const move of moves) {
-    const target = layout.findTarget(move);
+    const target = layout.findTarget(move, fit);
     const criterion = target && findImprovement(fit, target.fit);
     if (target === null || criterion === null) continue;
     const isRequired = requirements.includes(criterion);
@@ -90,8 +89,8 @@ function reportViolation(layout: ShardLayout, violation: Criterion, moves: reado
       wanted: `${requiredZones(rules)} values of ${rules.spread}`,
     });
   // The rejections that matter are those for the replica that is missed least.
-  const rate = ({ from }: NewReplica): Fit => layout.rate(layout.without(from));
-  const [move] = moves.toSorted((a, b) => compareFits(rate(a), rate(b)));
+  const rated = moves.map((move) => ({ move, fit: layout.rate(layout.without(move.from)) }));
+  const move = rated.sort((a, b) => compareFits(a.fit, b.fit))[0]?.move;
   return blocked(kind, reason, {
     kind: 'noCandidate',
     rejected: move === undefined ? [] : layout.listRejections(move),

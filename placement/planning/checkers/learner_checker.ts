@@ -6,16 +6,17 @@ import type { NewReplica, ShardLayout } from '../shard_layout.js';
 import { type CheckResult, chooseResult, repair, healthy } from './check_result.js';
 import { planAddition, planLayout } from './layout_repair.js';
 import type { StoreRecord } from '../../state/state_records.js';
+import { findImprovement } from '../rules/fit.js';
 
 /**
  * Handles two kinds of learners:
  *
  * - An override's learner that lost its data is replaced on the same store.
- * - A spare learner, such as one that an operator left behind, is promoted if a voter is missing, lost or
- *   draining. Otherwise it is removed.
+ * - A spare learner, such as one that an operator left behind, is promoted if a voter is missing, lost,
+ *   draining or placed worse. Otherwise it is removed, unless it stands in for a learner that no store fits.
  */
 export function checkLearners(layout: ShardLayout): CheckResult {
-  const { shard, slots, current } = layout;
+  const { shard, slots } = layout;
   const { view, loads } = layout.context;
   const spare = layout.listSpareLearners();
   for (const replica of shard.replicas) {
@@ -31,11 +32,8 @@ export function checkLearners(layout: ShardLayout): CheckResult {
     }
     const store = view.state.stores.get(storeId);
     if (store !== undefined && !spare.includes(store)) continue;
-    const promotions: NewReplica[] = current.voters
-      .filter((voter) => voter.state === 'draining' || layout.isLost(voter.storeId))
-      .map(({ storeId: from }) => ({ role: 'voter', from, purpose: layout.isLost(from) ? 'repair' : 'rule' }));
-    if (current.voters.length < slots.rules.voters) promotions.unshift({ role: 'voter', from: 0, purpose: 'rule' });
-    const promotion = store && promotions.find((one) => layout.mayPromote(one, store));
+    const promotion = store && findPromotion(layout, store);
+    if (store !== undefined && promotion === undefined && layout.listStandIns().includes(store)) continue;
     if (store === undefined || promotion === undefined)
       return repair(
         shard,
@@ -52,6 +50,21 @@ export function checkLearners(layout: ShardLayout): CheckResult {
     );
   }
   return healthy;
+}
+
+function findPromotion(layout: ShardLayout, learner: StoreRecord): NewReplica | undefined {
+  const { current, slots, fit } = layout;
+  const leaving: NewReplica[] =
+    current.voters.length < slots.rules.voters ? [{ role: 'voter', from: 0, purpose: 'rule' }] : [];
+  const misplaced: NewReplica[] = [];
+  // The learner's own faults, such as a shared host, also end with its removal.
+  const without = { ...fit, sharedHosts: layout.rate(layout.without(learner.storeId)).sharedHosts };
+  for (const { storeId: from, state } of current.voters) {
+    const promotion: NewReplica = { role: 'voter', from, purpose: layout.isLost(from) ? 'repair' : 'rule' };
+    if (state === 'draining' || layout.isLost(from)) leaving.push(promotion);
+    else if (findImprovement(without, layout.rate(layout.with(promotion, learner))) !== null) misplaced.push(promotion);
+  }
+  return (leaving.length > 0 ? leaving : misplaced).find((one) => layout.mayPromote(one, learner));
 }
 
 /** Moves a required learner off a draining store. It stays until its replacement has caught up. */

@@ -99,7 +99,9 @@ function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResu
   const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId;
   const removals = voters.flatMap(({ storeId, replicaId }) => {
     const fit = layout.rate(layout.without(storeId));
-    if (!layout.isLost(storeId) && findRegression(layout.fit, fit, requirements) !== null) return [];
+    // An unreachable voter meets no rule, and keeping it would cost a healthy one.
+    const isLive = view.isReachable(storeId) && !layout.isLost(storeId);
+    if (isLive && findRegression(layout.fit, fit, requirements) !== null) return [];
     const load = loads.get(storeId);
     const isBehind = !view.isConnected(storeId) || !view.isCaughtUp(shard.shardId, replicaId);
     const faults = [load?.isDown ?? true, view.isQuarantined(replicaId), isBehind, load?.store.state === 'draining'];

@@ -1,12 +1,12 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import type { ClusterState } from '../../state/cluster_state.js';
 import type { ShardRecord, StoreRecord } from '../../state/state_records.js';
-import { countMachinePairs, distinctHosts, distinctValues, largestShare } from '../isolation.js';
+import { countDistinct, countMachinePairs, countMostFrequent, distinctHosts, listValues } from '../isolation.js';
 import { hasLeaderRules, leaderRank } from './leader_rank.js';
 import { findMatching } from './matching.js';
 import { hasLabels, type PlacementRules } from './placement_rules.js';
 import { weighInnerPairs, weighMissingSuccessors } from './refinements.js';
-import { mayHold, type Slot, type Slots } from './slots.js';
+import { mayHold, type Slot, type SlotRole, type Slots } from './slots.js';
 
 /*
  * The matcher. computeFit() assigns the replicas of a layout to the slots of a policy, and counts what is
@@ -98,12 +98,17 @@ export function readLayout({ stores }: ClusterState, { replicas }: ShardRecord):
   return { voters, learners };
 }
 
+export function extendLayout({ voters, learners }: Layout, role: SlotRole, store: StoreRecord): Layout {
+  return role === 'voter' ? { voters: [...voters, store], learners } : { voters, learners: [...learners, store] };
+}
+
 /** `copies` has an entry for each replica of the layout that does not exist yet. */
 export function computeFit(slots: Slots, { voters, learners }: Layout, copies: readonly DiskRoom[] = []): Fit {
   const { rules, locations, pinned } = slots;
   const all = learners.length === 0 ? voters : [...voters, ...learners];
-  const zones = distinctValues(voters, rules.spread);
-  const zoneExcess = Math.max(0, largestShare(voters, rules.spread) - zoneVotersMax(rules));
+  const values = listValues(voters, rules.spread);
+  const zones = countDistinct(values);
+  const zoneExcess = Math.max(0, countMostFrequent(values) - zoneVotersMax(rules));
   const unpinned = pinned.length === 0 ? learners : learners.filter(({ storeId }) => !pinned.includes(storeId));
   return {
     sharedHosts: all.length - distinctHosts(all),

@@ -19,7 +19,8 @@ export interface Labelled {
 }
 
 export function labelValue(store: Labelled, key: string): string | undefined {
-  return store.labels.find((label) => label.key === key)?.value;
+  for (const label of store.labels) if (label.key === key) return label.value;
+  return undefined;
 }
 
 /** The labels over which voters are spread, outermost first. Hosts always differ and are omitted. */

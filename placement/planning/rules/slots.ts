@@ -15,7 +15,7 @@ export interface Slot {
 
 /** A policy in the form that the matcher reads (fit.ts). */
 export interface Slots {
-  /** Equal for equal rules. It does not cover `pinned`. */
+  /** Equal for equal rules and overrides. */
   readonly id: string;
   /** Equal for rules that allow voters on the same stores, and spread them over the same labels. */
   readonly votersId: string;
@@ -35,7 +35,7 @@ const compiled = new WeakMap<PlacementRules, Slots>();
 
 export function compileSlots(rules: PlacementRules, pinned: readonly number[] = []): Slots {
   const slots = getOrInsert(compiled, rules, () => compile(rules));
-  return pinned.length === 0 ? slots : { ...slots, pinned };
+  return pinned.length === 0 ? slots : { ...slots, pinned, id: `${slots.id} ${pinned.join()}` };
 }
 
 function compile(rules: PlacementRules): Slots {

@@ -3,6 +3,9 @@ import type { KeyspaceTable } from '../../state/keyspace_table.js';
 import type { KeyspaceRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 
+/** The share of a round's budget that takeTurns() adds for the stores that the round did not reach. */
+const extraTurnShare = 1 / 16;
+
 /** Measures for how long a condition has held for each of some ids. */
 class Durations {
   #sinceMs = new Map<number, number>();
@@ -30,8 +33,8 @@ export class SchedulerCursors {
   /** The stores that are overloaded. */
   readonly overloads = new Durations();
   readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
-  /** The stores on which a search has used up its budget, by the name of the search. */
-  readonly #served = new Map<string, ReadonlySet<number>>();
+  /** The last store that had an extra turn in vain, by the name of the search. */
+  readonly #turns = new Map<string, number>();
   #left = candidatesPerRoundMax;
   #keyspaces: IterableIterator<KeyspaceRecord> | null = null;
 
@@ -51,23 +54,23 @@ export class SchedulerCursors {
   }
 
   /**
-   * Yields the stores in order while the budget lasts. Those that have used it up in vain then wait for all
-   * others, so that stores whose shards cannot move do not starve the rest.
+   * Yields the stores in order while the budget lasts. The others then share a small budget in rotation, so
+   * that stores whose shards cannot move do not starve them.
    */
   *takeTurns(name: string, stores: readonly StoreLoad[]): Iterable<StoreLoad> {
-    const served = new Set(this.#served.get(name));
-    const waiting = stores.filter(({ store }) => !served.has(store.storeId));
-    for (const group of [waiting, stores.filter(({ store }) => served.has(store.storeId))]) {
-      for (const load of group) {
-        if (this.isExhausted) {
-          this.#served.set(name, served);
-          return;
-        }
-        yield load;
-        served.add(load.store.storeId);
-      }
-      served.clear();
-      this.#served.delete(name);
+    const others: StoreLoad[] = [];
+    for (const load of stores) {
+      if (this.isExhausted) others.push(load);
+      else yield load;
+    }
+    if (others.length === 0) return;
+    const last = this.#turns.get(name) ?? 0;
+    const hadTurn = ({ store }: StoreLoad): number => Number(store.storeId <= last);
+    this.refill(extraTurnShare);
+    for (const load of others.sort((a, b) => hadTurn(a) - hadTurn(b) || a.store.storeId - b.store.storeId)) {
+      if (this.isExhausted) return;
+      yield load;
+      this.#turns.set(name, load.store.storeId);
     }
   }
 

@@ -155,3 +155,18 @@ cases:
     rules: { voters: 3, learners: [{ count: 1, on: { disk: hdd } }] }
     shards: ['1 2 3']
     finds: 'add-learner: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint; add learner on store 3'
+  - name: a former learner replaces a misplaced voter instead of being copied again
+    stores: [zone=a, zone=b, zone=c, zone=d]
+    rules: { voters: 3, on: { zone: [a, b, d] } }
+    shards: ['1 2 3 4l']
+    finds: 'promote-learner: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint'
+  - name: a mistyped rule does not delete the learner
+    stores: [zone=a, zone=b]
+    rules: { voters: 1, learners: [{ count: 1, on: { zone: B } }] }
+    shards: ['1 2l']
+    finds: 'blocked: a learner is missing on a store with zone=B; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica'
+  - name: an unreachable extra voter is removed before a healthy one, even from the leader's zone
+    stores: [zone=b, zone=c, zone=d, zone=a silent]
+    rules: { voters: 3, leader: { zone: a } }
+    shards: ['1 2 3 4']
+    finds: 'remove-extra-replica: remove replica on store 4'

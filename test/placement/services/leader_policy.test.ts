@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
 import { assertMatch } from '../../support/assertions.js';
 import { parseLabels } from '../support/labels.js';
@@ -62,7 +62,10 @@ void t.test('a policy is kept, and an administrator cannot transfer a leader aga
   const rules = 'spread: { over: [region, zone] }, leader: [{ zone: b }, { region: eu }], never_lead: { disk: hdd }';
   const policy = parsePolicy(`{ voters: 3, ${rules} }`);
   t.equal((await cluster.createKeyspace('ks', { shards: 1, policy })).error, undefined);
-  t.strictSame((await cluster.call(AdminService.getKeyspacePolicy, { keyspace: 'ks' })).policy, policy);
+  t.strictSame(
+    (await cluster.call(AdminService.getKeyspacePolicy, { keyspace: 'ks' })).policy,
+    PlacementPolicy.fromPartial(policy),
+  );
   const { shard, leaderStoreId } = must([...cluster.world.shards.values()][0], 'a shard');
   t.equal(leaderStoreId, 2);
   const { error } = await cluster.call(AdminService.transferLeader, { shardId: shard.shardId, storeId: 3 });

@@ -1,11 +1,9 @@
 import type { Prng } from '../../../src/base/prng.js';
-import { sleep } from '../../../src/base/runtime.js';
 import { toError } from '../../../src/base/thrown.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { SimCluster } from '../cluster.js';
 import { createSource, pick } from '../draws.js';
 import { orNull } from '../scenarios/stage.js';
-import { keyspaceName } from '../workload.js';
 import type { Profile } from './profiles.js';
 import { sendShardRequest } from './shard_requests.js';
 import { TriggeredFaults } from './triggered_faults.js';
@@ -13,7 +11,6 @@ import { TriggeredFaults } from './triggered_faults.js';
 /** By default a log needs 5,120 entries or an idle minute, so a lagging replica would get no snapshot. */
 const earlyCompaction = { checkMs: 300, entriesMin: 2, tailEntries: 1, idleTailEntries: 1, followerGraceMs: 300 };
 const requestsPerStep = 2;
-const retryMs = 200;
 
 /** Drives the requests and faults of a profile (profiles.ts). Create it before the stores start. */
 export class ProfileRun {
@@ -49,19 +46,5 @@ export class ProfileRun {
     }
     admin.close();
     this.faults.repair();
-  }
-
-  /** A requested learner may occupy the only store on which a lost voter could be replaced. */
-  async withdrawLearners(): Promise<void> {
-    if (!this.#profile.requests.includes('addLearner')) return;
-    const { clock } = this.#cluster;
-    const admin = await clock.resolve(this.#cluster.admin());
-    const withdraw = async (): Promise<void> => {
-      while ((await orNull(admin.removeReplicaOverrides(keyspaceName, { all: true }))) === null) {
-        await sleep(this.#cluster.net.runtime, retryMs);
-      }
-    };
-    await clock.resolve(withdraw());
-    admin.close();
   }
 }

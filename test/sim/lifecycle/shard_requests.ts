@@ -72,12 +72,21 @@ export async function sendShardRequest(
   }
 }
 
-/** A merge needs two shards without learners on the same stores. */
+/** A merge needs two shards with the same roles on the same stores. */
 function alignOrMerge(admin: AdminClient, source: Shard, target: Shard): Promise<unknown> {
-  if ([...source.replicas, ...target.replicas].some(({ role }) => role === ReplicaRole.LEARNER)) {
-    return admin.removeReplicaOverrides(keyspaceName, { all: true });
-  }
   const request = { shardId: source.shardId, wait: false };
+  for (const [one, other] of [
+    [source, target],
+    [target, source],
+  ] as const) {
+    const learner = one.replicas.find(
+      ({ role, storeId }) => role === ReplicaRole.LEARNER && replicaOn(other, storeId)?.role !== role,
+    );
+    if (learner === undefined) continue;
+    if (replicaOn(other, learner.storeId) !== undefined)
+      return admin.removeReplicaOverrides(keyspaceName, { all: true });
+    return admin.addReplica({ ...request, shardId: other.shardId, storeId: learner.storeId, learner: true });
+  }
   const from = source.replicas.find(({ storeId }) => replicaOn(target, storeId) === undefined);
   const to = target.replicas.find(({ storeId }) => replicaOn(source, storeId) === undefined);
   if (from === undefined || to === undefined) return admin.mergeShards({ ...request, targetShardId: target.shardId });
