@@ -1,19 +1,16 @@
+import { appendTo } from '../../base/maps.js';
 import { plural } from '../../base/plural.js';
 import { hasErrorCode } from '../../client/errors.js';
-import type { CreateKeyspaceOptions, KeyspacePolicy } from '../../client/index.js';
+import type { CreateKeyspaceOptions, KeyspacePolicy, PolicyRange } from '../../client/index.js';
 import { type LabelRule, PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import type { RangeRules } from '../../model/range_policy.js';
 import type { SavedKeyspace } from './manifest.js';
 import { loadRanges } from './saved_ranges.js';
 
 /**
- * Chooses the policy of a restored keyspace. By default, that is the first of these that the cluster accepts,
- * so that a missing zone for the leader, for example, does not let the data leave its region:
- *
- *     1. the saved policy
- *     2. only the rules `on` of the keyspace and its ranges
- *     3. only the rule `on` of the keyspace
- *     4. only the number of replicas
+ * Chooses the policy of a restored keyspace. If the cluster rejects the saved one, the keyspace and each range
+ * keep as much of their confinement (`on`, `locations` and `voters`) as it accepts. A missing zone for the
+ * leader, or the missing region of one tenant, therefore lets no other data leave its region.
  */
 
 export interface PolicyWishes {
@@ -24,6 +21,7 @@ export interface PolicyWishes {
 }
 
 type Placement = Pick<CreateKeyspaceOptions, 'policy' | 'overrides' | 'replicas'>;
+type Accepts = (placement: Placement) => Promise<boolean>;
 
 interface PolicyChoice {
   readonly placement: Placement;
@@ -44,46 +42,95 @@ export async function choosePolicy(
   if (policies === true) return { placement: saved, loss: null };
   let cause = policies === false ? '--no-policies is given' : null;
   const choose = (placement: Placement): PolicyChoice => {
-    const kept = new Set(listRules(placement));
-    const dropped = listRules(saved).filter((rule) => !kept.has(rule));
+    const dropped = listDropped(saved, placement);
     const more = dropped.length > namedRulesMax ? [`${dropped.length - namedRulesMax} more`] : [];
     const named = [...dropped.slice(0, namedRulesMax), ...more].join('; ');
     return { placement, loss: dropped.length === 0 ? null : `${named} (${cause ?? ''})` };
   };
-  for (const placement of policies === false ? [] : [saved, ...listConfinements(saved.policy)]) {
-    // Without rules, a keyspace gets no policy, so that it still gains replicas when its cluster grows.
-    if (listRules(placement).length === 0) break;
+  const accepts: Accepts = async (placement) => {
     try {
       await check(placement);
-      return choose(placement);
+      return true;
     } catch (error) {
       if (!hasErrorCode(error, 'FAILED_PRECONDITION', 'INVALID_ARGUMENT')) throw error;
       cause ??= error.message;
+      return false;
     }
+  };
+  // Without rules, a keyspace gets no policy, so that it still gains replicas when its cluster grows.
+  const plain = { replicas: replicas ?? keyspace.replicas };
+  const hasRules = (placement: Placement): boolean => listDropped(placement, plain).length > 0;
+  if (policies === false || !hasRules(saved)) return choose(plain);
+  if (await accepts(saved)) return choose(saved);
+  const policy = await confine(saved.policy, accepts);
+  return choose(hasRules({ policy }) ? { policy } : plain);
+}
+
+/** Returns undefined if the cluster does not even have enough stores for the voters. */
+async function confine(saved: KeyspacePolicy, accepts: Accepts): Promise<KeyspacePolicy | undefined> {
+  const { voters, votersOn, locations, ranges = [] } = saved;
+  const groups = new Map<string, PolicyRange[]>();
+  for (const { prefix, start, end, ...all } of ranges) {
+    const rules = { voters: all.voters, votersOn: all.votersOn, locations: all.locations };
+    if (isConfined(rules)) appendTo(groups, JSON.stringify(rules), { prefix, start, end, ...rules });
   }
-  return choose({ replicas: replicas ?? keyspace.replicas });
+  for (const rules of [...(locations ? [{ votersOn, locations }] : []), { votersOn }, {}]) {
+    const policy = PlacementPolicy.fromPartial({ voters, ...rules });
+    if (await accepts({ policy })) return addRanges(policy, [...groups.values()], accepts);
+  }
+  return undefined;
 }
 
-function listConfinements({ voters, votersOn, ranges = [] }: KeyspacePolicy): Placement[] {
-  const policy = PlacementPolicy.fromPartial({ voters, votersOn });
-  const confined = ranges.flatMap(({ prefix, start, end, votersOn: on }) =>
-    on ? { prefix, start, end, votersOn: on } : [],
-  );
-  return [{ policy: { ...policy, ranges: confined } }, { policy }];
+function isConfined({ voters, votersOn, locations }: RangeRules): boolean {
+  return (voters ?? votersOn ?? locations) !== undefined;
 }
 
-/** Names all rules but the keyspace's number of voters. It counts ranges, whose keys may be secret. */
-function listRules({ policy, overrides = [] }: Placement): string[] {
-  const inRanges = new Map<string, number>();
+/**
+ * Adds the groups of ranges that the cluster accepts, and finds the others by bisection. The ranges of a group
+ * have equal rules, so the checks depend on the number of different rules, which placement limits.
+ */
+async function addRanges(
+  base: KeyspacePolicy,
+  groups: readonly PolicyRange[][],
+  accepts: Accepts,
+): Promise<KeyspacePolicy> {
+  const added = groups.flat();
+  if (added.length === 0) return base;
+  const policy = { ...base, ranges: [...(base.ranges ?? []), ...added] };
+  if (await accepts({ policy })) return policy;
+  if (groups.length === 1) return addRanges(base, [added.map(relax).filter(isConfined)], accepts);
+  const half = Math.ceil(groups.length / 2);
+  return addRanges(await addRanges(base, groups.slice(0, half), accepts), groups.slice(half), accepts);
+}
+
+/** Drops one rule of a range. The rule `on` goes last. */
+function relax(range: PolicyRange): PolicyRange {
+  const field = (['locations', 'voters'] as const).find((name) => range[name] !== undefined) ?? 'votersOn';
+  return { ...range, [field]: undefined };
+}
+
+/** Names the rules that `kept` lacks. It counts ranges, whose keys may be secret. */
+function listDropped(saved: Placement, kept: Placement): string[] {
+  const keptRules = nameRules(kept.policy ?? {});
+  const keptCounts = countRangeRules(kept);
+  const overrides = (saved.overrides?.length ?? 0) - (kept.overrides?.length ?? 0);
+  return [
+    ...nameRules(saved.policy ?? {}).filter((rule) => !keptRules.includes(rule)),
+    ...[...countRangeRules(saved)].flatMap(([rule, count]) => {
+      const lost = count - (keptCounts.get(rule) ?? 0);
+      return lost > 0 ? `${rule} for ${plural(lost, 'range')}` : [];
+    }),
+    ...(overrides > 0 ? [plural(overrides, 'override')] : []),
+  ];
+}
+
+function countRangeRules({ policy }: Placement): Map<string, number> {
+  const counts = new Map<string, number>();
   for (const range of policy?.ranges ?? []) {
     const named = [...(range.voters === undefined ? [] : [plural(range.voters, 'voter')]), ...nameRules(range)];
-    for (const rule of named.length > 0 ? named : ['the boundaries']) inRanges.set(rule, (inRanges.get(rule) ?? 0) + 1);
+    for (const rule of named.length > 0 ? named : ['the boundaries']) counts.set(rule, (counts.get(rule) ?? 0) + 1);
   }
-  return [
-    ...nameRules(policy ?? {}),
-    ...[...inRanges].map(([rule, count]) => `${rule} for ${plural(count, 'range')}`),
-    ...(overrides.length > 0 ? [plural(overrides.length, 'override')] : []),
-  ];
+  return counts;
 }
 
 function nameRules(rules: RangeRules): string[] {

@@ -33,5 +33,17 @@ t.test('a restore keeps as much of the confinement as the cluster can meet, and 
   assertMatch(t, await choose(withRange('asia')), /^eu: voters on region=asia for 1 range \(.+\)$/);
   assertMatch(t, await choose('on: { region: eu }', { replicas: 2 }), /^no policy: voters on region=eu \(.+\)$/);
   assertMatch(t, await choose('on: { region: eu }', { policies: false }), /^no policy: voters on region=eu \(--no-pol/);
+  const tenants = ['eu', 'asia', 'us', 'eu'].map((region, at) => `{ prefix: t${at}, on: { region: ${region} } }`);
+  const ranges = `ranges: [${tenants.join()}]`;
+  assertMatch(t, await choose(ranges), /^,eu,eu,us: voters on region=asia for 1 range \(/, 'other tenants stay');
+  assertMatch(
+    t,
+    await choose(`on: { region: x }, ${ranges}`),
+    /^,eu,eu,us: voters on region=x; [^;]+asia for 1 range \(/,
+  );
+  const located = 'locations: [{ on: { region: eu } }], leader: { zone: x }';
+  assertMatch(t, await choose(located), /^: leader on zone=x \(/, 'locations confine too');
+  const larger = ['eu', 'us'].map((region) => `{ prefix: ${region}, voters: 2, on: { region: ${region} } }`);
+  assertMatch(t, await choose(`ranges: [${larger.join()}]`), /^,eu,us: 2 voters for 1 range \(/);
   t.equal(await choose('on: { region: asia }', { policies: true }), 'asia: complete', 'its creation then fails');
 });
