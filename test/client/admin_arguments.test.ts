@@ -60,6 +60,7 @@ t.test('the names of the command line, and what earlier releases converted, mean
   t.strictSame(check('moveReplica', { shard: 1, from: 2, to: 3, wait: true }), move);
   t.strictSame(check('moveReplica', { shardId: '1', fromStoreId: 2n, toStoreId: 3, wait: 1 }), move);
   t.strictSame(check('getShard', 1, 0, [1]), [1], 'as a callback of map()');
+  t.strictSame(check('listEvents', { sinceMs: new Date(5) }), check('listEvents', { sinceMs: 5 }));
   t.strictSame(check('planRecovery', new Set([4, 5])), [[4, 5]]);
   t.strictSame(check('cancelOperator', 1, { wait: false }), [1, false]);
   t.strictSame(check('createKeyspace', 'k', { shards: null }), check('createKeyspace', 'k'));

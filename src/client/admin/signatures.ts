@@ -72,6 +72,9 @@ const date: Shape<unknown> = (value, at) => {
   const isValid = Object.prototype.toString.call(value) === '[object Date]' && Number(value) >= 0;
   return isValid ? value : rejectType(value, at, 'a valid Date');
 };
+/** Earlier releases converted a Date to its milliseconds. */
+const timeMs: Shape<number> = (value, at) =>
+  typeof value === 'object' && value !== null ? Number(date(value, at)) : idOrAll(value, at);
 
 const { UNSPECIFIED: requests, READS: reads, WRITES: writes, BYTES: size, CONTENTION: contention } = ActivityOrder;
 const orders = new Map<unknown, number>(Object.entries({ requests, reads, writes, bytes: size, contention }));
@@ -120,7 +123,7 @@ const accessValues = new Map<unknown, Shape<unknown>>(
   Object.entries({
     putRole: lenient({ name: text, grants: listOf(grant) }),
     putUser: lenient({ name: text, roles: oneOrMore(text), number: idOrAll }),
-    putToken: lenient({ user: text, hash: bytes, tokenId: idOrAll, expiresAtMs: idOrAll, createdAtMs: idOrAll }),
+    putToken: lenient({ user: text, hash: bytes, tokenId: idOrAll, expiresAtMs: timeMs, createdAtMs: timeMs }),
     deleteRole: text,
     deleteUser: text,
     deleteToken: id,
@@ -222,7 +225,7 @@ export const signatures = {
   setSettings: { changes: settings },
   listSchedules: {},
   listEvents: {
-    filter: withDefault(strict({ sinceMs: idOrAll, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }), {}),
+    filter: withDefault(strict({ sinceMs: timeMs, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }), {}),
   },
   getActivity: { request: withDefault(lenient({ ...filter, order }), {}) },
   listSlowRequests: { request: withDefault(lenient({ ...filter, slowestFirst: flag }), {}) },
