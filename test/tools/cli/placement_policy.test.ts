@@ -1,4 +1,5 @@
 import t from 'tap';
+import { describeEdit } from '../../../src/tools/cli/commands/policy_command.js';
 import { PolicyError, parsePolicy, policyView } from '../../../src/tools/cli/placement_policy.js';
 
 t.test('a policy round-trips through parsing and display', async (t) => {
@@ -71,4 +72,10 @@ t.test('a problem names its line and its path', async (t) => {
   t.match(problem('voters: [\n'), / at line \d+, column /);
   t.match(problem('voters: "3"\n'), /^line 1: voters: .*remove the quotes/);
   t.match(problem('voters: *three\n'), /^Unresolved alias/);
+});
+
+t.test('an edit is called empty only if placement has compared the policies', async (t) => {
+  const empty = { differences: [], changes: [] };
+  t.equal(describeEdit({ ...empty, revision: 'r' }), 'nothing to change');
+  t.ok(describeEdit({ ...empty, revision: '' }).includes('removed ranges are not listed'));
 });

@@ -37,6 +37,12 @@ function editCommand(name: string, description: string): ClientCommand<AdminClie
     .option('--if-revision <revision>', 'fail unless the policy has this revision, which policy get shows');
 }
 
+/** A leader of an earlier release returns neither a revision nor differences, even if it removes a range. */
+export function describeEdit({ revision, differences, changes }: PolicyResult): string {
+  const unknown = 'changed rules and removed ranges are not listed, because placement runs an earlier release';
+  return [...(revision === '' ? [unknown] : differences), ...changes].join('\n') || 'nothing to change';
+}
+
 async function runEdit(
   admin: AdminClient,
   keyspace: string,
@@ -46,8 +52,7 @@ async function runEdit(
   // A cluster that cannot report the status must fail before the change.
   if (wait) await admin.getPolicyStatus(keyspace);
   const result = await edit({ dryRun, expectedRevision: ifRevision });
-  const lines = [...result.differences, ...result.changes];
-  if (!wantsJson()) await write(`${lines.join('\n') || 'nothing to change'}\n`);
+  if (!wantsJson()) await write(`${describeEdit(result)}\n`);
   let inEffect = false;
   if (dryRun) message('nothing was changed');
   else if (wait) {
