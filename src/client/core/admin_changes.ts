@@ -2,6 +2,7 @@ import { must } from '../../base/assert.js';
 import { placementCallTimeoutMs } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import { AdminService, type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
+import { ReplicaRole } from '../../gen/skerry/v1/meta.js';
 import { adminRequestVersion } from '../../model/cluster_version.js';
 import { requestExpiredReason } from '../../model/wire_errors.js';
 import type { RpcMethod } from '../../net/rpc/channel.js';
@@ -13,6 +14,13 @@ import type { CallLimits, TypedReply } from './connections/placement_members.js'
 const longPollMs = 5_000;
 /** The interval of polling in a cluster that may not have WaitOperator. */
 const operatorPollMs = 200;
+
+interface OperatorRequest {
+  readonly wait: boolean;
+  readonly shardId?: number;
+  /** Only a move has this field. */
+  readonly fromStoreId?: number;
+}
 
 /** Sends administrative changes with request ids, and waits for their operators through failovers. */
 export class AdminChanges {
@@ -44,14 +52,13 @@ export class AdminChanges {
   }
 
   /** Starts or cancels an operator. With `request.wait`, resolves when it has reached the state `wanted`. */
-  async runOperator<Request extends { wait: boolean }>(
+  async runOperator<Request extends OperatorRequest>(
     method: RpcMethod<Request, TypedReply & { operator?: Operator | undefined }>,
     request: Request,
     limits: CallLimits,
     wanted: OperatorState,
   ): Promise<Operator> {
-    // An earlier release makes the end of an operator durable only for a call that waits itself.
-    const wait = request.wait && !(await this.#hasRequestIds(limits.deadlineMs));
+    const wait = request.wait && (await this.#mustWaitInCall(request, limits.deadlineMs));
     let operatorId: number;
     let warnings: Operator['warnings'];
     try {
@@ -63,20 +70,36 @@ export class AdminChanges {
       if (named === null) throw error;
       operatorId = Number(named[1]);
     }
-    const ended = await this.waitOperator(operatorId, limits.deadlineMs, wanted).catch((error: unknown) => {
-      if (!hasErrorCode(error, 'OPERATOR_NOT_FOUND')) throw error;
-      const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry events`;
-      throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_FORGOTTEN' } });
-    });
+    const ended = await this.waitOperator(operatorId, limits.deadlineMs, wanted, request.shardId).catch(
+      (error: unknown) => {
+        if (!hasErrorCode(error, 'OPERATOR_NOT_FOUND')) throw error;
+        const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry events`;
+        throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_FORGOTTEN' } });
+      },
+    );
     // Only the response that starts an operator has its warnings.
     return { ...ended, warnings };
   }
 
-  async waitOperator(operatorId: number, deadlineMs: number, wanted: OperatorState): Promise<Operator> {
+  /**
+   * An earlier release makes a changed override durable only for a call that waits itself. Such a call does not
+   * survive a crash of placement, so the move of a voter, which is long and changes no override, is polled.
+   */
+  async #mustWaitInCall({ shardId = 0, fromStoreId }: OperatorRequest, deadlineMs: number): Promise<boolean> {
+    if (await this.#hasRequestIds(deadlineMs)) return false;
+    if (fromStoreId === undefined) return true;
+    const { members, clusterId } = this.#connection.placement;
+    const limits = { deadlineMs, repeatable: true };
+    const { shard } = await members.call(AdminService.getShard, { clusterId, shardId }, limits);
+    return shard?.route?.shard?.replicas.find(({ storeId }) => storeId === fromStoreId)?.role !== ReplicaRole.VOTER;
+  }
+
+  /** The operator's shard, if it is known, shortens the lists that are polled from an earlier release. */
+  async waitOperator(operatorId: number, deadlineMs: number, wanted: OperatorState, shardId = 0): Promise<Operator> {
     let status = 'continues';
     while (this.#connection.runtime.nowMs() < deadlineMs) {
       try {
-        const operator = await this.#poll(operatorId, deadlineMs);
+        const operator = await this.#poll(operatorId, shardId, deadlineMs);
         if (operator.state === wanted) return operator;
         if (hasEnded(operator)) throw toOperatorFailure(operator);
       } catch (error) {
@@ -89,7 +112,7 @@ export class AdminChanges {
   }
 
   /** Returns the operator when it has ended, or after a while. */
-  async #poll(operatorId: number, deadlineMs: number): Promise<Operator> {
+  async #poll(operatorId: number, shardId: number, deadlineMs: number): Promise<Operator> {
     const { runtime, placement } = this.#connection;
     const { members, clusterId } = placement;
     const limits = { deadlineMs, repeatable: true, attemptMs: longPollMs + placementCallTimeoutMs };
@@ -97,7 +120,7 @@ export class AdminChanges {
       const request = { clusterId, operatorId, timeoutMs: longPollMs };
       return must((await members.call(AdminService.waitOperator, request, limits)).operator, 'an operator');
     }
-    const all = await members.call(AdminService.listOperators, { clusterId, history: true, shardId: 0 }, limits);
+    const all = await members.call(AdminService.listOperators, { clusterId, history: true, shardId }, limits);
     const operator = all.operators.find((one) => one.operatorId === operatorId);
     if (operator === undefined)
       throw new SkerryError('OPERATOR_NOT_FOUND', `no operator ${operatorId}: see skerry operator list --history`);
